@@ -206,6 +206,8 @@ anomaly_kinds! {
     Crash = "crash" breaks [NoCrash];
     /// A service exited by itself.
     UnexpectedExit = "unexpected-exit" breaks [NoCrash];
+    /// The orchestrator ended a member's container, and no fault explains that.
+    OrchestratorKill = "orchestrator-kill" breaks [NoCrash];
     /// A service did not start again on its own data.
     CannotRestart = "cannot-restart" breaks [NoCrash];
     /// A node, or the whole store, did not serve again after all faults were healed.

@@ -21,6 +21,12 @@ pub(crate) fn is_credential_name(path: &Path) -> bool {
     NAME.is_match(&path.file_name().unwrap_or_default().to_string_lossy())
 }
 
+/// Returns whether a text has a Secret or is a kubeconfig. Their values are encoded, so no redaction finds them.
+pub(crate) fn has_kubernetes_secret(text: &str) -> bool {
+    static KIND: LazyLock<Regex> = LazyLock::new(|| regex(r#"\bkind"?: *["']?(Secret|Config)\b"#));
+    KIND.is_match(text)
+}
+
 /// Returns the encoded lines of the private keys in `text`, which may be quoted or part of a log.
 pub(crate) fn key_lines(text: &str) -> Vec<String> {
     static KEY: LazyLock<Regex> =
@@ -47,6 +53,7 @@ pub(crate) fn literal_passwords(text: &str) -> Vec<String> {
                        | \b(?:requirepass|masterauth|password|identified\ by|bearer)\ + )
                      (?: \\?["']([^\s"'\\{{$]{{6,}})\\?["'] | (?<bare>[\w+/=!@%^*-]{{6,}})(?:[\s"';&\\]|$) )
                    | token\ *=\ *["']([\w.+/=-]{{20,}})["']
+                   | \bname:\ *["']?[\w.-]*{name}["']?[,\s]+value:\ *["']?([^\s"',\\{{}}$]{{6,}})  # a pod's variable
                    | ://[^/\s:@]*:([^/\s,@{{$]{{6,}})@"#
         ))
     });
@@ -90,12 +97,21 @@ mod tests {
     }
 
     #[test]
+    fn a_secret_is_told_from_other_manifests() {
+        for text in ["kind: Secret\ndata: {}", r#"{"kind": "Secret"}"#, "kind: Config\nusers: []"] {
+            assert!(has_kubernetes_secret(text), "{text}");
+        }
+        assert!(!has_kubernetes_secret("kind: ConfigMap\nsecretKeyRef: {}"));
+    }
+
+    #[test]
     fn literal_passwords_are_told_from_code() {
         for text in [
             "DB_PASSWORD = 'hunter2'",
             r#"{"api_key": "hunter2"}"#,
             "requirepass hunter2\n",
             "secret: hunter2",
+            "- name: DB_PASSWORD\n  value: hunter2",
             r#"run = ["client", "--password", "hunter2"]"#,
             "CREATE USER a IDENTIFIED BY 'hunter2';",
             "amqp://ann:hunter2@db",

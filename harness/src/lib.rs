@@ -25,7 +25,6 @@ pub mod campaign;
 pub mod cli;
 #[doc(hidden)]
 pub mod cluster;
-mod compose;
 mod credentials;
 #[doc(hidden)]
 pub mod event;

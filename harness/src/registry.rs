@@ -161,7 +161,7 @@ impl Registry {
     /// # let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     /// # let addr = listener.local_addr()?;
     /// # let timeout = std::time::Duration::from_secs(30);
-    /// # let config = EndpointConfig { addr, settings: Default::default(), timeout };
+    /// # let config = EndpointConfig { addr, settings: Default::default(), timeout, service: None };
     /// // This server accepts one request, refuses the next, and then hangs up.
     /// let mut client = (TALLY.endpoint)(config)?.connect(0).await?;
     /// let (mut server, _) = listener.accept().await?;

@@ -311,6 +311,8 @@ fn a_store_is_named_only_in_workloads() {
     for dir in ["harness", "nemeses", "checkers"] {
         sources(&root.join(dir), &mut files);
     }
+    // The etcd that a lab installs is a part of Kubernetes, and not under test.
+    files.retain(|file| !file.ends_with("lab/src/orchestrator/kubernetes/mod.rs"));
     for file in files {
         if file
             .components()

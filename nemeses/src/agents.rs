@@ -42,6 +42,11 @@ impl Agents {
         Self { lease, by_node: Arc::default() }
     }
 
+    /// Returns agents with the same lease for remotes other than the nodes, whose names may be in use or be reused.
+    pub(crate) fn apart(&self) -> Self {
+        Self::new(self.lease)
+    }
+
     pub(crate) async fn on(&self, remote: &Arc<dyn Remote>) -> Result<Arc<Agent>> {
         let lazy = self.by_node.lock().await.entry(remote.node().name.clone()).or_default().clone();
         let start = || async {

@@ -2,7 +2,7 @@
 
 use deposed_core::FaultFamily::{self, Clock, Membership, Pause, Suspend};
 use deposed_history::Disturbance;
-use deposed_history::disturbance::{Disk, Links, Processes};
+use deposed_history::disturbance::{ControlPlane, Disk, Links, Processes};
 
 /// The effect of a fault on each of its nodes, and whether it needs their only tracer for that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,9 +20,11 @@ impl Footprint {
         FaultFamily::of(self.effect)
     }
 
-    /// Returns whether the fault acts only on links, and so also on those of a node that is no member.
+    /// Returns whether the fault acts only on links or on what lies beyond them, and so also on a node that is no member.
     pub(crate) fn is_on_links(self) -> bool {
-        self.effect.links != Links::Intact && !self.effect.restarts_store()
+        let is_outside =
+            self.effect.links != Links::Intact || self.effect.control_plane != ControlPlane::Intact;
+        is_outside && !self.effect.restarts_store()
     }
 
     /// Returns whether the fault leaves its nodes unreachable for all other faults.
@@ -56,6 +58,10 @@ impl Footprint {
 
     /// Signals do not nest: the first SIGCONT would end both pauses, and neither could be healed alone.
     fn pauses_twice(self, next: Self) -> bool {
+        let manager = self.effect.control_plane;
+        if matches!(manager, ControlPlane::ApiServerPaused | ControlPlane::OperatorPaused) {
+            return manager == next.effect.control_plane;
+        }
         [self, next].iter().all(|fault| fault.effect.processes == Processes::Paused)
             && !(self.names_services && next.names_services)
     }

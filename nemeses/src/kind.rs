@@ -39,6 +39,10 @@ pub struct NemesisKind {
     pub destroys_data: bool,
     /// Whether the fault is a single event, which by default is not held.
     pub instantaneous: bool,
+    /// The commands by which it changes anything from the controller, for a dry run.
+    pub commands: &'static str,
+    /// The reason why it cannot work on a member that an orchestrator runs, if it cannot.
+    pub obstacle_in_containers: Option<&'static str>,
     /// The constructor. It validates the arguments and must not touch the nodes.
     pub build: Arc<dyn Fn(&FaultArgs<'_>) -> Built + Send + Sync>,
 }
@@ -51,6 +55,10 @@ pub struct Abilities {
     pub hits_any_nodes: bool,
     /// Whether it can hit only the links between two sides.
     pub hits_links: bool,
+    /// Whether it always affects every node, and so takes no target.
+    pub hits_cluster: bool,
+    /// Whether only a store in containers has it.
+    pub needs_orchestrator: bool,
     /// The shapes that it can have.
     pub shapes: Vec<PartitionShape>,
     /// Whether the cluster must be healthy apart from it.
@@ -85,6 +93,8 @@ impl NemesisKind {
             abilities: Abilities::default(),
             destroys_data: false,
             instantaneous: false,
+            commands: "",
+            obstacle_in_containers: None,
             build: Arc::new(build),
         }
     }
@@ -103,6 +113,18 @@ impl NemesisKind {
     pub fn on_any_nodes(mut self) -> Self {
         self.abilities.hits_any_nodes = true;
         self
+    }
+
+    /// Declares [`Abilities::hits_cluster`].
+    pub fn on_cluster(mut self) -> Self {
+        self.abilities.hits_cluster = true;
+        self.targets.clear();
+        self
+    }
+
+    /// Declares an [obstacle](Self::obstacle_in_containers).
+    pub fn not_in_containers(self, reason: &'static str) -> Self {
+        Self { obstacle_in_containers: Some(reason), ..self }
     }
 
     /// Declares [`Abilities::needs_healthy_cluster`].

@@ -16,7 +16,10 @@ pub(crate) fn memoized(cx: &FaultContext) -> FaultContext {
     let wrap = |remote: &Arc<dyn Remote>| -> Arc<dyn Remote> {
         Arc::new(Memoized { remote: remote.clone(), replies: Mutex::default() })
     };
-    let cluster = Cluster::new(cx.cluster.remotes().iter().map(wrap).collect());
+    let mut cluster = Cluster::new(cx.cluster.remotes().iter().map(wrap).collect());
+    if let Some(orchestrator) = cx.cluster.orchestrator() {
+        cluster = cluster.with_orchestrator(orchestrator.clone());
+    }
     FaultContext { cluster, ..cx.clone() }
 }
 

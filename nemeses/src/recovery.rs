@@ -31,10 +31,12 @@ pub async fn release_nodes(cluster: &Cluster) {
         let _ = remote.ask(Heal::Everything).await;
         let _ = data_disk::remove(&**remote).await;
     };
-    join_all(cluster.remotes().iter().map(release)).await;
+    join_all(cluster.machines().remotes().iter().map(release)).await;
 }
 
 async fn heal_with(cluster: &Cluster, extent: Heal) -> BTreeMap<String, Result<()>> {
+    // A host heals every member that is or was on it.
+    let cluster = cluster.machines();
     let healing: Vec<_> = cluster.remotes().iter().map(|remote| heal(&**remote, extent)).collect();
     let results = join_all(healing).await;
     cluster.nodes().map(|node| node.name.to_string()).zip(results).collect()

@@ -19,7 +19,7 @@ use crate::schedule::fault::Fault;
 use crate::schedule::timing::Timing;
 use crate::shared::SharedState;
 use crate::syntax::unknown;
-use crate::{Result, clock, command, disk, machine, membership, network, process};
+use crate::{Result, clock, command, disk, machine, membership, network, orchestrator, process};
 
 /// The fault kinds that a run can name, in addition to those that its system defines.
 #[derive(Clone)]
@@ -35,7 +35,8 @@ impl Nemeses {
             process::kinds(),
             clock::kinds(),
             disk::kinds(),
-            vec![machine::kind(), membership::kind()],
+            vec![machine::kind(), membership::kind().not_in_containers(disk::FOREIGN_VOLUME)],
+            orchestrator::kinds(),
         ];
         Self { kinds: kinds.concat() }
     }
@@ -51,12 +52,16 @@ impl Nemeses {
         &self.kinds
     }
 
-    /// Returns the kinds that a system defines, and the registered ones that those do not replace.
+    /// Returns the kinds that a system defines, and the registered ones that those do not replace. Only a system in
+    /// containers has those of an orchestrator.
     pub fn kinds_for(&self, system: &dyn System) -> Vec<NemesisKind> {
         let mut kinds = Vec::from_iter(system.custom_faults().iter().map(command::kind));
         let is_replaced =
             |name: &str| system.custom_faults().iter().any(|custom| custom.name == name);
         kinds.extend(self.kinds.iter().filter(|kind| !is_replaced(&kind.name)).cloned());
+        kinds.retain(|kind| {
+            !kind.abilities.needs_orchestrator || system.info().containers.is_some()
+        });
         kinds
     }
 
@@ -171,7 +176,7 @@ impl Nemeses {
         let mut fault = self
             .build(spec, &nodes, &*cx.system, shared)
             .map_err(|error| FaultError::Unsupported(error.to_string()))?;
-        fault.nemesis.prepare(cx).await?;
+        fault.prepare(cx).await?;
         Ok(fault.nemesis)
     }
 
@@ -241,7 +246,7 @@ impl Nemeses {
             );
         }
         let kinds = self.kinds_for(system);
-        let kind = (kinds.iter().find(|kind| kind.name == *name))
+        let kind = (kinds.iter().chain(&self.kinds).find(|kind| kind.name == *name))
             .ok_or_else(|| unknown("fault", name, kinds.iter().map(|kind| &*kind.name)))?;
         let names = Vec::from_iter(nodes.iter().map(|node| node.name.to_string()));
         let spec =
@@ -252,6 +257,14 @@ impl Nemeses {
         }
         if let Some(option) = spec.option.as_ref().filter(|_| kind.options.is_empty()) {
             return Err(format!("`{option}` is no target, and {name} has no options").into());
+        }
+        if kind.abilities.hits_cluster && spec.target.is_some() {
+            return Err(format!("{name} affects every member, and takes no target").into());
+        }
+        if let Some(reason) =
+            kind.obstacle_in_containers.filter(|_| system.info().containers.is_some())
+        {
+            return Err(reason.into());
         }
         let nemesis = (kind.build)(&FaultArgs { spec: &spec, nodes, system, shared })?;
 

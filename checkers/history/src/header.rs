@@ -27,6 +27,9 @@ pub struct Header {
     /// The time within which the system declares that it elects a leader, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failover_ms: Option<u64>,
+    /// The Service through which the clients went. An operation's node is then only where its client stood.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<String>,
     /// Whether values are `[key, value]` pairs: one object for each key.
     #[serde(default)]
     pub keyed: bool,
@@ -73,6 +76,7 @@ impl Default for Header {
             workload: None,
             start_wall_ns: None,
             failover_ms: None,
+            service: None,
             keyed: false,
             parts: Vec::new(),
             is_prefix: false,

@@ -356,6 +356,11 @@ impl<'h> OpRef<'h> {
         self.event().node.map(|node| self.history.arena.strings.get(node))
     }
 
+    /// The node that the request was sent to. That is not known if it went through a [Service](Header::service).
+    pub fn addressee(self) -> Option<&'h str> {
+        self.node().filter(|_| self.history.header().service.is_none())
+    }
+
     /// The undecoded [`Server`](crate::Server) that the reply names, or nil.
     pub(crate) fn server(self) -> ValueRef<'h> {
         self.history.arena.view(self.event().server)

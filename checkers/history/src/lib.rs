@@ -51,6 +51,7 @@ pub use payload::leaderless::{Leaderless, leaderless};
 pub use payload::leadership::{
     Failover, Leader, Leadership, Server, failovers, groups, leadership, polls_during,
 };
+pub use payload::orchestrator::{self, OrchestratorEvent};
 pub use payload::replica::{ReplicaState, StateQuery, StateSample, state_samples};
 pub use payload::stall::{HarnessStall, StallCause, stalls};
 pub use payload::upgrade::{Build, StopFigures, UPGRADE_FAULT, UpgradeStep};

@@ -80,7 +80,10 @@ impl Column {
             // A storm restarts the store so often that most exits pass for failed starts.
             Guarantee::NoCrash => !matches!(self, Self::Family(FaultFamily::Storm)),
             // It takes a leader that was replaced without being asked.
-            Guarantee::OneLeader => is_outage || matches!(self, Self::Family(Clock) | Self::Mixes),
+            Guarantee::OneLeader => {
+                is_outage
+                    || matches!(self, Self::Family(Clock | FaultFamily::ControlPlane) | Self::Mixes)
+            }
             // Under any other fault, a correct store may be stuck.
             Guarantee::Progress => is_outage,
             Guarantee::Damage => matches!(self, Self::Family(Damage)),

@@ -85,9 +85,14 @@ impl<'a> Finding<'a> {
 
     /// Returns whether the anomaly occurred before any fault. A write can be lost to a later one.
     pub fn precedes(&self, faults: &[Injection]) -> bool {
-        faults.first().is_none_or(|first| {
+        faults.iter().find(|fault| self.may_follow_from(fault)).is_none_or(|first| {
             !self.is_loss() && self.times.first().is_some_and(|&time| time < first.begin.time)
         })
+    }
+
+    /// An outage by the orchestrator is no cause of a crash or a kill, but its result.
+    fn may_follow_from(&self, fault: &Injection) -> bool {
+        !fault.is_by_orchestrator() || self.kind.guarantees() != [Guarantee::NoCrash]
     }
 
     /// Returns the time by which it had been observed, in nanoseconds. No later fault caused it.
@@ -145,7 +150,8 @@ impl<'a> Finding<'a> {
     /// Returns whether a fault was active during some part of a witness.
     pub fn overlaps(&self, fault: &Injection) -> bool {
         let active = Interval::of_fault(fault);
-        self.spans.iter().any(|span| span.from <= active.to && active.from <= span.to)
+        self.may_follow_from(fault)
+            && self.spans.iter().any(|span| span.from <= active.to && active.from <= span.to)
     }
 
     pub(crate) fn loss_windows(&self) -> impl Iterator<Item = Interval> {
@@ -174,6 +180,7 @@ impl<'a> Finding<'a> {
         let mut nearby = BTreeSet::new();
         for &time in times {
             let distances = (faults.iter().map(Interval::of_fault).enumerate())
+                .filter(|&(i, _)| self.may_follow_from(&faults[i]))
                 .filter(|(_, fault)| self.is_loss() || fault.from <= time)
                 .map(|(i, fault)| (i, fault.distance(time)));
             let least = distances.clone().map(|(_, distance)| distance).fold(NEARBY, u64::min);

@@ -29,11 +29,13 @@ mod leadership;
 mod logs;
 mod metrics;
 pub mod nightly;
+mod orchestration;
 mod record;
 mod recovery;
 mod recurrence;
 mod reply;
 mod results;
+mod route;
 mod run;
 #[cfg(test)]
 #[path = "tests/script.rs"]

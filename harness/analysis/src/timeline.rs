@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use deposed_checkers::DualLeaderWindow;
 use deposed_core::FaultFamily;
 use deposed_history::fencing::STALE_TOKEN;
+use deposed_history::orchestrator::{self, DatedAction};
 use deposed_history::{
     Call, Failover, History, Injection, Leadership, Outcome, Position, Server, failovers, groups,
     leadership,
@@ -17,6 +18,7 @@ use crate::leadership::{
     leader_overlaps, writes_through_successor,
 };
 use crate::reply::reply_field;
+use crate::route::presumed_server;
 use crate::run::Run;
 use crate::service::{Service, lost_writes};
 
@@ -49,6 +51,8 @@ pub struct Timeline {
     pub lost: BTreeMap<Position, Write>,
     /// Writes that a resource rejected because of their token, by position.
     pub fenced: BTreeMap<Position, Write>,
+    /// The actions of the store's orchestrator, in the order in which they were seen.
+    pub orchestrator: Vec<DatedAction>,
 }
 
 /// A period in which a node reported leading.
@@ -69,7 +73,7 @@ pub struct Term {
 pub struct Write {
     /// The time of the reply, in nanoseconds since the start of the run.
     pub time: u64,
-    /// The node that the reply names, or else the client's node.
+    /// The node that the reply names, or else the client's node, or `the Service`.
     pub node: String,
     named_by_reply: bool,
 }
@@ -144,6 +148,7 @@ impl Timeline {
             epoch_regressions: epoch_regressions(history, &polls, &writes),
             terms,
             lost: lost.filter_map(|&position| history.call_at(position)).map(write).collect(),
+            orchestrator: orchestrator::actions(history),
             fenced: fenced_writes(history).map(write).collect(),
         };
         let is_sharded = groups.len() != 1;
@@ -191,7 +196,9 @@ impl Timeline {
         let in_office = Interval { from: promoted, to: change.time };
         let fault = (0..faults.len())
             .filter(|&i| Interval::of_fault(&faults[i]).overlaps(in_office))
-            .max_by_key(|&i| faults[i].nodes.contains(&change.from.node));
+            .max_by_key(|&i| {
+                (faults[i].nodes.contains(&change.from.node), !is_response(&faults[i], faults))
+            });
         let start = fault.map_or(u64::MAX, |i| faults[i].begin.time).min(stepped_down);
         // Clients may reach the new leader only once the old one has gone. An outage that starts
         // with a later fault does not belong to this failover.
@@ -248,12 +255,19 @@ impl Timeline {
     }
 }
 
+/// Returns whether the orchestrator brought an outage about while a fault was active.
+fn is_response(outage: &Injection, faults: &[Injection]) -> bool {
+    let mut planned = faults.iter().filter(|fault| fault.caused_by().is_none());
+    outage.is_by_orchestrator()
+        && planned.any(|fault| Interval::of_fault(fault).distance(outage.begin.time) == 0)
+}
+
 impl Write {
     fn new(history: &History, op: &Call) -> Self {
         let server = op.completion().and_then(|end| Server::of(history.op(end))).map(|by| by.node);
         Self {
             time: Interval::of_operation(history, op).to,
-            node: server.or(history.op(op.invocation()).node()).unwrap_or_default().into(),
+            node: server.unwrap_or(presumed_server(history, op.invocation())).into(),
             named_by_reply: server.is_some(),
         }
     }

@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use deposed_history::Op;
 use serde::{Deserialize, Serialize};
 
-use crate::{Client, ClientError, NodeClock, RecordsError, Thread};
+use crate::{Client, ClientError, MemberNames, NodeClock, RecordsError, Thread};
 
 /// The setting that, if it is `true`, leaves the retries and the failover of a client's driver on.
 pub const RETRIES_SETTING: &str = "retries";
@@ -132,6 +132,19 @@ pub struct EndpointConfig {
     /// The time after which a client should give up on an operation. It is shorter than the
     /// runner's timeout, so that the client can still classify the failure.
     pub timeout: Duration,
+    /// Set if `addr` leads to a Kubernetes Service, and so to any member.
+    pub service: Option<ServiceRoute>,
+}
+
+/// The place of a client that goes through a Kubernetes Service.
+#[derive(Debug, Clone)]
+pub struct ServiceRoute {
+    /// The name of the member on whose host the client stands.
+    pub member: String,
+    /// The address that leads to that member itself.
+    pub member_addr: SocketAddr,
+    /// The lookup for the name or address by which a server introduces itself.
+    pub names: MemberNames,
 }
 
 impl EndpointConfig {

@@ -6,6 +6,7 @@ mod client;
 mod clock_error;
 mod cluster;
 mod configuration;
+mod containers;
 mod damage;
 mod endpoint;
 mod event_sender;
@@ -21,6 +22,7 @@ mod limits;
 mod load_control;
 mod losses;
 mod machine;
+mod member_names;
 mod membership;
 mod nemesis;
 mod node;
@@ -53,14 +55,16 @@ mod workload;
 pub use activity::{AcknowledgedWrite, Activity, Prolongation};
 pub use client::{Client, ClientError, ClientFactory, Invocation};
 pub use clock_error::{excessive_clock_offset, wrong_times};
-pub use cluster::Cluster;
+pub use cluster::{Cluster, Orchestrator, OrchestratorError, Placement, Placements};
 pub use configuration::{Configuration, Upload};
+pub use containers::{Consent, Containers, OperatorSelector, OrchestratorAccess};
 pub use damage::{DamageOutcome, DigestDifference, corruption_of};
+pub use deposed_agent::member::OrchestratorKind;
 pub use deposed_checkers::Guarantees;
 pub use deposed_history::{Build, CrashPoint, FaultFamily, PointCall, Trigger, When};
 pub use endpoint::{
     ClientKind, Endpoint, EndpointConfig, PrimaryReport, RETRIES_SETTING, ReadRecords,
-    SettingError, StatusError, StatusQuery,
+    ServiceRoute, SettingError, StatusError, StatusQuery,
 };
 pub use event_sender::{EventSender, NemesisEvent, NotRecorded};
 pub use excerpt::{TRUNCATED, excerpt, visible};
@@ -77,6 +81,7 @@ pub use leadership::{LEADER_POLL_INTERVAL, NoAnswer, Primaries, PrimariesAnswer,
 pub use load_control::{InspectionKind, InspectionReport, LoadControl, LoadOrder};
 pub use losses::Losses;
 pub use machine::{Loss, Machine, MachineControl, MachineError, POWER_SWITCH};
+pub use member_names::MemberNames;
 pub use membership::{MEMBERSHIP_FAULT, Membership, MembershipScripts};
 pub use nemesis::{
     Choice, Effect, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks, Series,

@@ -13,6 +13,7 @@
 
 use deposed_checkers::Guarantees;
 use deposed_history::disturbance::Disk;
+use deposed_history::orchestrator::Outage;
 use deposed_history::{Disturbance, Injection};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -51,6 +52,27 @@ impl Losses {
     /// the store caused: that must not lower the demands on it.
     pub fn of(injection: &Injection) -> Option<Self> {
         Self::deserialize(json!(injection.choice.get(Self::PARAMETER)?)).ok()
+    }
+
+    /// Returns the losses when an injection began, if an orchestrator's kill had a part in them, which the executor does
+    /// not count. A member that was killed is given `rejoin_ns` after its start.
+    pub(crate) fn with_kills(
+        injection: &Injection,
+        all: &[Injection],
+        members: &[String],
+        rejoin_ns: u64,
+    ) -> Option<Self> {
+        let is_kill =
+            |fault: &Injection| fault.is_by_orchestrator() && fault.fault != Outage::RESTART;
+        let now = injection.begin.time;
+        let active = Vec::from_iter(all.iter().filter(|fault| {
+            let grace_ns = if is_kill(fault) { rejoin_ns } else { 0 };
+            (is_kill(fault) || Self::of(fault).is_some())
+                && fault.begin.time <= now
+                && fault.healed.is_none_or(|healed| now <= healed.time.saturating_add(grace_ns))
+        }));
+        let effects = Vec::from_iter(active.iter().flat_map(|fault| fault.disturbances.clone()));
+        active.into_iter().any(is_kill).then(|| Self::count(members, &effects))
     }
 
     /// Returns the name of the setting that tolerates less than this, if one does.

@@ -91,8 +91,8 @@ pub trait NemesisHooks: Nemesis {
         None
     }
 
-    /// Returns the effect of every injection, if the fault's option makes it milder than what its kind
-    /// has `declared`.
+    /// Returns the effect of every injection, if the fault's option or the [prepared](Self::prepare) nodes make it
+    /// differ from what its kind has `declared`.
     fn disturbance(&self, declared: Disturbance) -> Disturbance {
         declared
     }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use deposed_agent::member::OrchestratorKind;
 use deposed_checkers::{Guarantee, Guarantees};
 use serde::{Deserialize, Serialize};
 
@@ -89,6 +90,12 @@ pub struct SystemPlan {
     pub name: String,
     /// Derived: the system's description.
     pub source: Option<SystemSource>,
+    /// Derived: the program that runs the store's containers, if one does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub orchestrator: Option<OrchestratorKind>,
+    /// Derived: the Service through which clients go, instead of each to its member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub service: Option<String>,
     /// Derived: the version and checksum of the selected build. Resolving the plan again keeps
     /// the digest of an image, unless this field is cleared.
     pub build: Option<StoreBuild>,
@@ -207,8 +214,12 @@ pub struct Required {
 pub struct ClusterPlan {
     /// [`ClusterPlan::EMBEDDED`], or the path of a cluster file.
     pub origin: String,
-    /// The nodes. Empty selects an embedded lab of the system's default size.
+    /// The nodes. Empty selects an embedded lab of the system's default size. For a store in containers,
+    /// resolving moves them to `hosts`, and puts the store's members here.
     pub nodes: Vec<Node>,
+    /// Derived: the machines on which the members of a store in containers can run. Otherwise empty.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub hosts: Vec<Node>,
     /// Derived: the names of the nodes that clients connect to.
     pub client_nodes: Vec<String>,
     /// The nodes that hold no replica, such as a coordinator or a shared volume.
@@ -224,6 +235,11 @@ impl ClusterPlan {
     pub fn is_embedded(&self) -> bool {
         self.origin == Self::EMBEDDED
     }
+
+    /// Returns the machines that have an agent and a claim: the hosts of a store in containers, or else the nodes.
+    pub fn machines(&self) -> &[Node] {
+        if self.hosts.is_empty() { &self.nodes } else { &self.hosts }
+    }
 }
 
 impl Default for ClusterPlan {
@@ -231,6 +247,7 @@ impl Default for ClusterPlan {
         Self {
             origin: Self::EMBEDDED.into(),
             nodes: Vec::new(),
+            hosts: Vec::new(),
             client_nodes: Vec::new(),
             helpers: Vec::new(),
         }

@@ -373,6 +373,8 @@ pub struct SystemInfo {
     pub unauthenticated: bool,
     /// Whether the store is already deployed, so that deposed only attaches to it.
     pub attached: bool,
+    /// The containers of a store that an orchestrator runs. Loading a description renders their templates.
+    pub containers: Option<crate::Containers>,
     /// Whether the user has allowed the destruction of data that deposed did not create.
     pub allow_data_loss: bool,
 }

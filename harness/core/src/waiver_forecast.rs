@@ -28,7 +28,8 @@ impl WaiverForecast {
     pub fn exceeds_tolerance(&self, target: Option<&Target>, effect: Disturbance) -> bool {
         let replicas = self.replicas;
         let crashed = target.map_or(1, |target| target.size(replicas)).min(replicas);
-        let wiped = if effect.disk == Disk::Wiped { crashed } else { 0 };
+        let wiped =
+            if matches!(effect.disk, Disk::Wiped | Disk::WipedAtOnce) { crashed } else { 0 };
         effect.restarts_store()
             && effect.links != Links::Stormy
             && Losses { replicas, crashed, wiped }.beyond(&self.settings).is_some()

@@ -15,6 +15,8 @@
 //! A node's *machine* is the state that survives a reboot, chiefly its disks. The [`control`] socket
 //! powers machines off and on.
 //!
+//! The nodes may be the hosts of an [`orchestrator`]: Kubernetes, or a container engine.
+//!
 //! A lab disappears when the process that owns it exits, even by SIGKILL: each init process dies
 //! with its parent, and the kernel then releases links, mounts and loop devices. A helper process
 //! removes the cgroups. A [detached] lab is owned by a background process and found by a state file.
@@ -34,6 +36,7 @@ mod error;
 mod lifecycle;
 mod network;
 mod node;
+pub mod orchestrator;
 pub mod packages;
 mod process;
 mod spec;

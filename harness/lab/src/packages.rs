@@ -58,9 +58,9 @@ pub fn lab_requirements() -> Vec<Package> {
     ]
 }
 
-/// Fails if a program that the lab itself needs is missing.
-pub(crate) fn check_lab_requirements() -> Result<(), LabError> {
-    let missing = missing(&lab_requirements());
+/// Fails if one of these programs, which the lab itself needs, is missing.
+pub(crate) fn check(requirements: &[Package]) -> Result<(), LabError> {
+    let missing = missing(requirements);
     if missing.is_empty() {
         return Ok(());
     }
@@ -135,7 +135,7 @@ pub fn find(program: &str) -> Option<PathBuf> {
         .find(|path| executable(path))
 }
 
-/// Finds one of the programs that [`check_lab_requirements`] has vouched for.
+/// Finds one of the programs that [`check`] has vouched for.
 pub(crate) fn program(name: &str) -> Result<PathBuf, LabError> {
     find(name).ok_or_else(|| LabError::Failed(format!("not installed: {name}")))
 }

@@ -1,8 +1,9 @@
 //! The configuration of a lab.
 
-use std::num::NonZeroU16;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use deposed_core::{OrchestratorKind, SystemInfo};
 use serde::{Deserialize, Serialize};
 
 use crate::error::LabError;
@@ -28,7 +29,14 @@ pub struct LabSpec {
     pub root_mib: u64,
     /// Size of a node's data disk, in MiB.
     pub data_mib: u64,
-
+    /// The orchestrator whose hosts the nodes are. Kubernetes has its control plane on the last one.
+    pub orchestrator: Option<OrchestratorKind>,
+    /// The absolute paths of the image archives that it loads.
+    pub images: Vec<PathBuf>,
+    /// A directory from which the containers of Docker or Podman may mount files. Their writes do not reach it.
+    pub project_directory: Option<PathBuf>,
+    /// The directory of each package of its [`conda_requirements`](crate::orchestrator::conda_requirements).
+    pub conda_packages: BTreeMap<String, PathBuf>,
     /// The executable for helper processes. It must call [`crate::run_helper_if_requested`].
     pub program: PathBuf,
 }
@@ -41,18 +49,29 @@ impl Default for LabSpec {
             image_directory: PathBuf::from("/var/tmp"),
             root_mib: 4096,
             data_mib: 1024,
-
+            orchestrator: None,
+            images: Vec::new(),
+            project_directory: None,
+            conda_packages: BTreeMap::new(),
             program: Path::new("/proc/self/exe").into(),
         }
     }
 }
 
 impl LabSpec {
-    /// Enlarges the data disk to `gib` GiB, and the root disk too, which holds unpacked images.
-    pub fn reserve_disks(&mut self, gib: NonZeroU16) {
-        let mib = u64::from(gib.get()) << 10;
-        self.data_mib = self.data_mib.max(mib);
-        self.root_mib = self.root_mib.max(mib);
+    /// Gives the lab a system's orchestrator and images, and disks as large as it needs.
+    pub fn provide_for(&mut self, system: &SystemInfo) {
+        if let Some(gib) = system.lab_disk_gib {
+            let mib = u64::from(gib.get()) << 10;
+            self.data_mib = self.data_mib.max(mib);
+            // The root disk holds unpacked images.
+            self.root_mib = self.root_mib.max(mib);
+        }
+        if let Some(containers) = &system.containers {
+            self.orchestrator = Some(containers.orchestrator);
+            self.images.extend_from_slice(&containers.images);
+            self.project_directory.clone_from(&containers.dir);
+        }
     }
 
     pub(crate) fn check(&self) -> Result<(), LabError> {
@@ -62,6 +81,15 @@ impl LabSpec {
                 self.nodes
             )));
         }
-        Ok(())
+        match self.orchestrator {
+            Some(OrchestratorKind::Kubernetes) if self.nodes < 2 => Err(LabError::Usage(
+                "a lab with Kubernetes needs at least 2 nodes, since the last has the control plane"
+                    .into(),
+            )),
+            Some(kind @ (OrchestratorKind::Docker | OrchestratorKind::Podman)) if self.nodes > 1 => {
+                Err(LabError::Usage(format!("a lab with {kind} has 1 node, not {}", self.nodes)))
+            }
+            _ => Ok(()),
+        }
     }
 }

@@ -8,6 +8,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use deposed_core::OrchestratorKind;
+
 use super::trial::{Purpose, Record};
 use crate::analysis::available_memory_bytes;
 
@@ -17,6 +19,10 @@ const WINDOW: Duration = Duration::from_secs(15);
 const SATURATED_BELOW: f64 = 0.1;
 /// The memory that a lab of five nodes may need, with its checkers.
 const BYTES_PER_JOB: u64 = 3 << 30;
+/// The memory that Kubernetes adds to that.
+const KUBERNETES_BYTES: u64 = 1 << 30;
+/// Kubernetes keeps a core busy while it starts and then idles, so watching a trial underrates it.
+const KUBERNETES_LABS_PER_CORE: f64 = 1.0;
 /// The labs of one machine share its disk and its kernel's limits, so more are started only on request.
 const DEFAULT_JOBS_MAX: usize = 8;
 
@@ -24,10 +30,15 @@ fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Returns a number of labs for each core of this machine, as far as its memory allows.
-pub(super) fn labs_that_fit(per_core: f64) -> usize {
+/// Returns a number of labs for each core of this machine, as far as its memory and their orchestrator allow.
+pub(super) fn labs_that_fit(per_core: f64, orchestrator: Option<OrchestratorKind>) -> usize {
+    let (per_core, bytes) = if orchestrator == Some(OrchestratorKind::Kubernetes) {
+        (per_core.min(KUBERNETES_LABS_PER_CORE), BYTES_PER_JOB + KUBERNETES_BYTES)
+    } else {
+        (per_core, BYTES_PER_JOB)
+    };
     ((cores() as f64 * per_core) as usize)
-        .min((available_memory_bytes() / BYTES_PER_JOB) as usize)
+        .min((available_memory_bytes() / bytes) as usize)
         .clamp(1, DEFAULT_JOBS_MAX)
 }
 

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 
 use anyhow::anyhow;
 use deposed_core::SystemInfo;
-use deposed_lab::packages::{self, Install};
 use serde::{Deserialize, Serialize};
 
 use super::slurm;
@@ -190,10 +189,8 @@ impl Campaigns {
         if !self.has_local_labs(pool) {
             return Ok(());
         }
-        let install = if self.places.no_install { Install::No } else { Install::Yes };
         let notice = &mut |step: &str| (self.listener)(CampaignEvent::Step(step));
-        packages::ensure(&plan::lab_requirements(system), install, notice)
-            .map_err(Failure::infrastructure)
+        plan::install_for_lab(system, self.places.no_install, notice)
     }
 
     /// Returns the number of trials at a time, if the user or the pool sets one.

@@ -99,7 +99,7 @@ pub(crate) async fn controls(
 ) -> Result<Exit, Failure> {
     let tally = Tally::new(dir);
     let events = &tally.listener(events);
-    let nodes = &nodes[..test.plan.cluster.nodes.len()];
+    let nodes = &nodes[..test.plan.cluster.machines().len()];
     let scope = ConformanceScope::Controls;
     let checks = tokio::select! {
         never = tally.publish(|| ()) => never,

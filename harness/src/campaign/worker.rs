@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use chrono::Utc;
 use deposed_agent::claim::Claimant;
+use deposed_core::OrchestratorKind;
 
 use super::admission::{Admission, labs_that_fit};
 use super::child::{self, GRACE};
@@ -19,7 +20,7 @@ use super::{CampaignEvent, Campaigns, slurm};
 use crate::Failure;
 use crate::cluster::Hosts;
 use crate::interrupt::InterruptLevel;
-use crate::plan::Keep;
+use crate::plan::{Keep, Plan};
 use crate::run_dir::{RunDir, io_failure, read_json};
 
 /// The pause of a worker that has to wait for another's trial, or for hosts.
@@ -34,8 +35,9 @@ const JOBS_PER_CORE_MAX: f64 = 3.0;
 #[derive(Clone, Copy)]
 pub(crate) enum Jobs {
     One,
-    /// So many for each core at first, and then as many as the machine [admits](super::admission).
-    PerCore(usize),
+    /// So many for each core at first, and then as many as the machine [admits](super::admission) of labs with
+    /// this orchestrator.
+    PerCore(usize, Option<OrchestratorKind>),
 }
 
 /// The executor of one command's campaigns.
@@ -87,7 +89,9 @@ impl<'a> Engine<'a> {
         (self.campaigns.listener)(CampaignEvent::Started);
         let all = &Vec::from_iter(0..dir.records.len());
         let (count, per_core) = match (self.campaigns.job_limit(&self.clusters), jobs) {
-            (None, Jobs::PerCore(first)) => (labs_that_fit(JOBS_PER_CORE_MAX), Some(first)),
+            (None, Jobs::PerCore(first, kind)) => {
+                (labs_that_fit(JOBS_PER_CORE_MAX, kind), Some(first))
+            }
             (limit, _) => (limit.unwrap_or(1), None),
         };
         let start = &dir.clone();
@@ -308,8 +312,9 @@ impl<'a> Engine<'a> {
 
 impl Campaigns {
     /// Estimates the number of trials at a time, given how many a core carries.
-    pub(crate) fn expected_jobs(&self, pool: &[Hosts], per_core: f64) -> usize {
-        self.job_limit(pool).unwrap_or(if self.uses_slurm() { 1 } else { labs_that_fit(per_core) })
+    pub(crate) fn expected_jobs(&self, pool: &[Hosts], per_core: f64, plan: &Plan) -> usize {
+        let labs = labs_that_fit(per_core, plan.system.orchestrator);
+        self.job_limit(pool).unwrap_or(if self.uses_slurm() { 1 } else { labs })
     }
 }
 

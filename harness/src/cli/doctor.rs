@@ -42,13 +42,19 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
         Plan::new(args.for_system.as_deref().unwrap_or(deposed_workloads::REFERENCE_SYSTEM), 0);
     plan.faults.faults = deposed_core::FaultPlan::none().faults;
     let consent = Consent { install: true, data_loss: false };
+    let locator = &plan.system.locator;
+    let info = registry.system(locator)?.summary()?.info;
+    if info.containers.is_some() {
+        return Err(Failure::usage(anyhow::anyhow!(
+            "--for: containers can be examined only while they run; use `deposed doctor {locator}`"
+        )));
+    }
     let (nodes, lab) = if let Some(hosts) = Hosts::choose(&args.cluster, None, None, &super::note)?
     {
         (hosts.nodes, None)
     } else {
         sudo::ensure_root()?;
         lab::ensure(&deposed_lab::packages::lab_requirements(), args.system.no_install)?;
-        let info = registry.system(&plan.system.locator)?.summary()?.info;
         runner::start_lab(LAB_NODES, &info).map(|(nodes, lab)| (nodes, Some(lab)))?
     };
     plan.cluster.nodes = nodes.iter().map(|spec| spec.node.clone()).collect();

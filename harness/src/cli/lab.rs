@@ -1,18 +1,19 @@
 //! `deposed lab`: starts, uses and removes clusters on this machine.
 
 use std::fmt::Write as _;
-use std::process::Command;
+use std::path::PathBuf;
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
 use clap::Subcommand;
+use deposed_core::OrchestratorKind;
 use deposed_lab::detached::{self, CLUSTER_VARIABLE, DEFAULT_NAME, Health};
 use deposed_lab::packages::{self, Install};
-use deposed_lab::{Hub, Lab, LabError, LabSpec, MAX_NODES};
+use deposed_lab::{Hub, Lab, LabError, LabSpec, MAX_NODES, orchestrator};
 
 use super::{Failure, out};
 use crate::cluster::Hosts;
 use crate::cluster::inventory::NodeSpec;
-use crate::plan::Test;
+use crate::plan::{self, Test};
 use crate::{Registry, exit, runner};
 
 /// Bring up, use and take down a cluster on this machine.
@@ -74,18 +75,20 @@ enum Action {
 
 #[derive(Debug, clap::Args)]
 struct LabOptions {
-    /// Number of nodes
-    #[arg(
-        long,
-        default_value_t = LabSpec::default().nodes,
-        value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_NODES))
-    )]
-    nodes: u8,
+    /// Number of nodes [default: 5, or 1 with Docker or Podman]
+    #[arg(long, value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_NODES)))]
+    nodes: Option<u8>,
+    /// Run kubernetes, docker or podman on the nodes; Kubernetes has its control plane on the last
+    #[arg(long, value_name = "KIND", value_parser = orchestrator_kind)]
+    orchestrator: Option<OrchestratorKind>,
+    /// Load this image archive into the orchestrator
+    #[arg(long = "image", value_name = "FILE", requires = "orchestrator")]
+    images: Vec<PathBuf>,
     /// Refuse if packages are missing, instead of installing them
     #[arg(long)]
     no_install: bool,
     /// Install this system's packages first, since nodes cannot reach a package registry, and
-    /// make the disks as large as it needs
+    /// provide the disks, the orchestrator and the images that it needs
     #[arg(long = "for", value_name = "SYSTEM")]
     systems: Vec<String>,
 }
@@ -95,6 +98,10 @@ struct Name {
     /// Name of the lab
     #[arg(long, default_value = DEFAULT_NAME)]
     name: String,
+}
+
+fn orchestrator_kind(name: &str) -> Result<OrchestratorKind, &'static str> {
+    serde_json::from_value(name.into()).map_err(|_| "expected kubernetes, docker or podman")
 }
 
 pub(super) fn main(args: Args, registry: &Registry) -> Result<u8, Failure> {
@@ -136,25 +143,41 @@ pub(super) fn nodes_for(
     if let Some(hosts) = hosts {
         return Ok((hosts.nodes, None));
     }
-    ensure(&runner::lab_requirements(test.system.info()), no_install)?;
+    super::with_progress(|notice| plan::install_for_lab(test.system.info(), no_install, notice))?;
     runner::share_builds(&test.plan);
-    let (nodes, lab) = runner::start_lab(test.plan.cluster.nodes.len(), test.system.info())?;
+    let (nodes, lab) = runner::start_lab(test.plan.cluster.machines().len(), test.system.info())?;
     Ok((nodes, Some(lab)))
 }
 
 impl LabOptions {
     /// Installs the required packages and returns the lab's configuration.
     fn spec(&self, registry: &Registry) -> Result<LabSpec, Failure> {
-        let mut spec = LabSpec { nodes: self.nodes, ..LabSpec::default() };
+        let mut spec = LabSpec { orchestrator: self.orchestrator, ..LabSpec::default() };
+        for image in &self.images {
+            spec.images.push(std::path::absolute(image).map_err(Failure::usage)?);
+        }
         let mut requirements = packages::lab_requirements();
         for system in &self.systems {
             let info = registry.system(system)?.summary()?.info;
             requirements.extend(runner::lab_requirements(&info));
-            if let Some(gib) = info.lab_disk_gib {
-                spec.reserve_disks(gib);
+            if let (Some(chosen), Some(containers)) = (spec.orchestrator, &info.containers)
+                && chosen != containers.orchestrator
+            {
+                return Err(Failure::usage(anyhow!(
+                    "{system} needs {}, but this lab has {chosen}: give it a lab of its own",
+                    containers.orchestrator
+                )));
             }
+            spec.provide_for(&info);
         }
+        requirements.extend(spec.orchestrator.into_iter().flat_map(orchestrator::requirements));
         ensure(&requirements, self.no_install)?;
+        if let Some(kind) = spec.orchestrator {
+            spec.conda_packages =
+                super::with_progress(|notice| plan::fetch_orchestrator(kind, notice))?;
+        }
+        let has_engine = spec.orchestrator.is_some_and(|kind| kind != OrchestratorKind::Kubernetes);
+        spec.nodes = self.nodes.unwrap_or(if has_engine { 1 } else { spec.nodes });
         Ok(spec)
     }
 }
@@ -164,7 +187,7 @@ fn up(name: &str, options: &LabOptions, registry: &Registry) -> Result<(), Failu
     out(&format!(
         "lab {name} is up: {} nodes, inventory {}\n\
          run a command in its network: deposed lab exec --name {name} -- COMMAND\n",
-        options.nodes,
+        lab.nodes,
         lab.nodes_file().display()
     ))
 }
@@ -174,7 +197,8 @@ fn with(options: &LabOptions, command: &[String], registry: &Registry) -> Result
     let spec = options.spec(registry)?;
     let hub = Hub::enter().map_err(failure)?;
     let lab = Lab::up(&hub, &spec).map_err(failure)?;
-    let status = Command::new(&command[0])
+    let status = lab
+        .command(&command[0])
         .args(&command[1..])
         .env(CLUSTER_VARIABLE, lab.nodes_file())
         .status()

@@ -191,7 +191,7 @@ impl RunFlags {
         }
         let mut plan = stored.cloned().unwrap_or_else(|| Plan::new("", plan::random_seed()));
         // Names of nodes go into configuration files, so a stored plan only supplies their number.
-        let size = plan.cluster.nodes.len().try_into().unwrap_or(u8::MAX);
+        let size = plan.cluster.machines().len().try_into().unwrap_or(u8::MAX);
         plan.cluster = plan::hosts_or_lab(pool.first(), self.design.lab_nodes.unwrap_or(size));
         self.overrides.clone().apply(&self.design, &mut plan)?;
         if let Some(stored) = stored.filter(|_| !self.trust_plan && !is_dry_run) {

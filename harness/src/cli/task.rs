@@ -93,7 +93,7 @@ impl Child<'_> {
                     ))
                 };
                 plan.cluster.nodes =
-                    hosts.plan.nodes.get(..planned.nodes.len()).ok_or_else(too_few)?.into();
+                    hosts.plan.nodes.get(..planned.machines().len()).ok_or_else(too_few)?.into();
             }
         }
         if task.is_of_search {

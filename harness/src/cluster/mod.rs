@@ -1,6 +1,7 @@
 //! Access to the nodes under test: the inventory, SSH, claims, power control and `deposed doctor`.
 
 pub(crate) mod claim;
+pub(crate) mod containers;
 pub mod doctor;
 mod hosts;
 pub mod inventory;

@@ -15,7 +15,7 @@ use std::{env, fs};
 
 use anyhow::anyhow;
 use deposed_core::plan::Plan;
-use deposed_core::{Node, System, Upload, quote};
+use deposed_core::{Containers, Node, System, Upload, quote};
 use deposed_report::Issue;
 
 use self::archive::{Archive, Scrubber};
@@ -76,6 +76,9 @@ pub(crate) fn export(
     add_replay(&mut archive, &plan)?;
     for node in &plan.cluster.nodes {
         add_setup(&mut archive, &*test.system, node);
+    }
+    for (key, command) in test.system.info().containers.iter().flat_map(Containers::commands) {
+        archive.add_text(&format!("setup/{key}.sh"), command);
     }
     let is_bundled = registry.systems.contains_key(&analyzed.plan.system.locator);
     // The reports would otherwise quote the command lines of this machine.
@@ -312,6 +315,7 @@ fn add_setup(archive: &mut Archive, system: &dyn System, node: &Node) {
         let dir = service.data.as_deref().unwrap_or("/");
         commands += &match &service.unit {
             Some(unit) => format!("# {} was already running, as {unit}.\n", service.name),
+            None if service.is_container => "# These commands run in the container.\n".into(),
             None => format!("# {} runs as {} in {dir}.\n", service.name, user.unwrap_or("root")),
         };
     }

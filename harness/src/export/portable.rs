@@ -90,6 +90,7 @@ impl Portable {
             }
         }
         if system.build.is_none()
+            && system.orchestrator.is_none()
             && plan.system_version().is_some()
             && plan.system.uploads_sha256.is_none()
         {
@@ -106,10 +107,17 @@ impl Portable {
         }
         let file = std::mem::replace(&mut cluster.origin, "cluster.toml".into());
         self.paths.push((file.into(), "cluster.toml".into()));
-        let names = Vec::from_iter(cluster.nodes.iter().map(|node| &*node.name));
+        let names = Vec::from_iter(cluster.machines().iter().map(|node| &*node.name));
         let lab = embedded_lab(names.len().try_into().unwrap_or(u8::MAX));
-        // Schedules and scenarios refer to nodes by name.
-        if !is_attached && lab.nodes.iter().map(|node| &*node.name).eq(names.iter().copied()) {
+        // Schedules and scenarios refer to nodes by name, but never to the hosts of containers.
+        if !cluster.hosts.is_empty() {
+            self.flags.push("--cluster cluster.toml".into());
+            let store = if is_attached { ", under which the store is running" } else { "" };
+            self.needs.push(format!(
+                "Write a cluster.toml with your hosts and their [orchestrator]{store}."
+            ));
+        } else if !is_attached && lab.nodes.iter().map(|node| &*node.name).eq(names.iter().copied())
+        {
             self.flags.push(format!("--lab-nodes {}", names.len()));
         } else {
             self.flags.push("--cluster cluster.toml".into());

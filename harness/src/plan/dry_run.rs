@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use deposed_core::data_disk::DATA_ROOT;
 use deposed_core::plan::Plan;
 use deposed_core::{
-    BuildChoice, Configuration, FaultFamily, SystemSource, TRUNCATED, quote, visible,
+    BuildChoice, Configuration, Containers, FaultFamily, OrchestratorKind, SystemSource, TRUNCATED,
+    quote, visible,
 };
 use deposed_history::disturbance::Processes;
+use deposed_lab::orchestrator::conda_requirements;
 use deposed_lab::packages;
 use deposed_nemeses::NemesisKind;
 use deposed_workloads::declared_images;
@@ -19,6 +21,12 @@ use super::resolve::{Keep, Test, find_system};
 use crate::cluster::inventory::{ClockOwner, NodeSpec, Proxy};
 use crate::redact::Redactor;
 use crate::{Failure, RegisteredSystem};
+
+/// The steps on every machine.
+const AGENT_STEPS: [&str; 2] = [
+    "claim the node for as long as the command lasts, and heal faults left by earlier runs",
+    "install deposed's agent in /var/lib/deposed-agent",
+];
 
 /// The ways in which the trials of a validation differ from the test that it starts from.
 pub(crate) struct Search {
@@ -114,7 +122,9 @@ fn controller_steps(host: &NodeSpec, faults: &[NemesisKind], store_fences: bool)
     while let Some(Proxy::Jump(bastion)) = &first_hop.proxy {
         first_hop = bastion;
     }
-    if let Some(Proxy::Command(command)) = &first_hop.proxy {
+    if let Some(command) = &host.command {
+        steps.push(format!("run the `command`{} to reach {name}", program(command)));
+    } else if let Some(Proxy::Command(command)) = &first_hop.proxy {
         steps.push(format!("run the proxy command{} to reach {name}", program(command)));
     }
     let Some(power) = &host.power else { return steps };
@@ -135,6 +145,68 @@ fn controller_steps(host: &NodeSpec, faults: &[NemesisKind], store_fences: bool)
     // Healing does this whatever the faults are.
     steps.push(format!("run the `power.on`{on} of {name} if it is off or its SSH does not answer"));
     steps
+}
+
+/// Lists what the controller does for a store in containers, and then its hosts.
+fn container_entries(test: &Test, containers: &Containers, hosts: &[NodeSpec]) -> Vec<String> {
+    let Test { plan, system, .. } = test;
+    let Containers { namespace, selector, members, .. } = containers;
+    let (program, scope) = match containers.orchestrator {
+        OrchestratorKind::Kubernetes => ("kubectl", "namespace"),
+        OrchestratorKind::Docker => ("docker", "project"),
+        OrchestratorKind::Podman => ("podman", "project"),
+    };
+    let mut steps = Vec::new();
+    if let Some(access) = hosts.first().and_then(|host| host.orchestrator.as_ref()) {
+        let program = access.program.as_deref().unwrap_or(program.as_ref()).display();
+        steps.push(format!("run {program} with the context {}", access.context));
+        steps.extend(
+            access.allow.iter().map(|consent| {
+                format!("let faults reach beyond the members (allow = \"{consent}\")")
+            }),
+        );
+    } else if plan.cluster.is_embedded() {
+        steps.push(format!("start the orchestrator in the lab, and run {program} against it"));
+        steps.extend(
+            containers.images.iter().map(|image| format!("load {} into the lab", image.display())),
+        );
+    } else {
+        steps.push(format!("REFUSE to run, since {} has no [orchestrator]", plan.cluster.origin));
+    }
+    let labels =
+        if selector.is_empty() { String::new() } else { format!(" that match {selector}") };
+    steps.push(format!(
+        "take the containers of the {scope} {namespace}{labels} as the members {}",
+        members.join(", ")
+    ));
+    steps.push(match containers.up {
+        Some(_) => "refuse to bring the store up if there already is such a container".into(),
+        None => "attach to them, and leave them running".into(),
+    });
+    steps.extend(containers.operator.iter().map(|operator| {
+        format!(
+            "take those of the {scope} {} that match {} as the operator",
+            operator.namespace, operator.selector
+        )
+    }));
+    let service = containers.service.as_ref().map(|name| format!(" and to the Service {name}"));
+    steps.push(format!(
+        "relay connections from loopback addresses, which every user of this machine can reach, to the members{}",
+        service.unwrap_or_default()
+    ));
+    let mut entries = Vec::from_iter(steps.iter().map(|step| entry(step, "")));
+    let dir = containers.dir.as_deref().unwrap_or(".".as_ref()).display();
+    for (key, command) in containers.commands() {
+        entries.push(entry(&format!("run {key} in {dir}"), &command));
+    }
+    for host in &plan.cluster.hosts {
+        entries.push(format!("\nhost {} ({})", host.name, host.addr));
+        entries.extend(AGENT_STEPS.map(|step| entry(step, "")));
+        entries.extend(system.info().packages.iter().map(|package| {
+            entry(&format!("install {} if it is missing, and leave it installed", package.name), "")
+        }));
+    }
+    entries
 }
 
 /// Returns the text of a dry run, with secrets.
@@ -192,23 +264,31 @@ fn describe(
                 packages::packages(&missing).join(", ")
             ));
         }
+        for (name, version) in plan.system.orchestrator.into_iter().flat_map(conda_requirements) {
+            here.push(format!("download {name} {version} from conda-forge into the cache"));
+        }
         here.push("create a lab, whose nodes run as root on this machine's kernel".into());
     }
     let store_fences = test.system.info().uses_power_switch;
     here.extend(hosts.iter().flat_map(|host| controller_steps(host, &faults, store_fences)));
     lines.push("\nthis machine".into());
     lines.extend(here.iter().map(|step| entry(step, "")));
+    let containers = system.info().containers.as_ref();
+    lines.extend(
+        containers.iter().flat_map(|containers| container_entries(test, containers, hosts)),
+    );
     let specs = plan.fault_specs();
     let has_disk_faults = faults
         .iter()
         .any(|fault| matches!(fault.family(), FaultFamily::PowerLoss | FaultFamily::Disk));
     for node in &plan.cluster.nodes {
-        let mut steps = vec![
-            "claim the node for as long as the command lasts, and heal faults left by earlier runs"
-                .to_owned(),
-            "install deposed's agent in /var/lib/deposed-agent".to_owned(),
-        ];
-        if has_disk_faults && !plan.cluster.is_embedded() && !system.info().attached {
+        let mut steps =
+            if containers.is_some() { Vec::new() } else { AGENT_STEPS.map(String::from).into() };
+        if has_disk_faults
+            && containers.is_none()
+            && !plan.cluster.is_embedded()
+            && !system.info().attached
+        {
             steps.push(format!(
                 "unless {DATA_ROOT} is a file system, mount a loop device there while a fault may fill \
                  it or cut its power"
@@ -256,12 +336,17 @@ fn describe(
             Keep::OnViolation => steps.push("skip the teardown after a violation (--keep)".into()),
             Keep::Always => steps.push("skip the teardown (--keep)".into()),
         }
-        lines.push(format!("\n{} ({})", node.name, node.addr));
+        lines.push(match containers {
+            Some(_) => format!("\nmember {}, whose commands run in its container", node.name),
+            None => format!("\n{} ({})", node.name, node.addr),
+        });
         lines.extend(steps.iter().map(|step| entry(step, "")));
         lines.extend(configuration_entries(&system.configuration(node)));
     }
     lines.push(if faults.is_empty() { "\nno faults" } else { "\nfaults" }.into());
-    lines.extend(faults.iter().map(|kind| entry(&format!("{}: {}", kind.name, kind.about), "")));
+    lines.extend(
+        faults.iter().map(|kind| entry(&format!("{}: {}", kind.name, kind.about), kind.commands)),
+    );
     lines.extend(test.exposure_warning(hosts).map(|warning| format!("\n{warning}.")));
     lines.push("\nNo node was contacted, and nothing was changed.\n".into());
     lines.join("\n")

@@ -11,12 +11,14 @@ impl Test {
     pub fn exposure_warning(&self, nodes: &[NodeSpec]) -> Option<String> {
         let info = self.system.info();
         let is_host = |spec: &&NodeSpec| {
-            spec.lab_socket.is_none() && self.plan.cluster.nodes.contains(&spec.node)
+            spec.lab_socket.is_none() && self.plan.cluster.machines().contains(&spec.node)
         };
         let mut hosts = Vec::new();
         let mut ports = BTreeSet::new();
         for NodeSpec { node, .. } in nodes.iter().filter(is_host) {
-            let services = self.system.services(node);
+            // Any member may come to run on a host, and all have the same ports.
+            let member = self.plan.cluster.nodes.first().filter(|_| info.containers.is_some());
+            let services = self.system.services(member.unwrap_or(node));
             hosts.extend((!services.is_empty()).then(|| node.addr.to_string()));
             ports.extend(services.into_iter().flat_map(|service| service.ports));
         }

@@ -19,6 +19,7 @@ pub(crate) use dry_run::{Search, dry_run_of_search};
 pub use dry_run::{dry_run, dry_run_for_consent};
 pub(crate) use overrides::Overrides;
 pub use packages::lab_requirements;
+pub(crate) use packages::{fetch_orchestrator, install_for_lab};
 pub use resolve::{Consent, Keep, Reports, Test, embedded_lab, random_seed, resolve, validate};
 pub(crate) use resolve::{hosts_or_lab, uploads_checksum};
 pub use trust::ensure_trusted;

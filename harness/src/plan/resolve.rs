@@ -7,12 +7,12 @@ use std::time::Duration;
 use anyhow::anyhow;
 use chrono::Utc;
 use deposed_checkers::{AnomalyKind, Guarantee, Guarantees};
-use deposed_core::plan::{ClusterPlan, PLAN_SCHEMA, Plan, WorkloadPlan};
+use deposed_core::plan::{ClusterPlan, PLAN_SCHEMA, Plan, SystemPlan, WorkloadPlan};
 use deposed_core::scenario::{Load, Step};
 use deposed_core::text_value::{READ_TEXT, WRITE_TEXT};
 use deposed_core::{
-    BuildChoice, FaultSpec, MixedWorkload, Node, StoreBuild, System, SystemInfo, Workload,
-    WorkloadOptions,
+    BuildChoice, FaultSpec, MixedWorkload, Node, OrchestratorKind, StoreBuild, System, SystemInfo,
+    Workload, WorkloadOptions,
 };
 use deposed_history::UPGRADE_FAULT;
 use deposed_lab::{LabSpec, MAX_NODES};
@@ -212,6 +212,7 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     let has_default_workload = plan.workload.name.is_empty();
     let has_default_faults = plan.faults.faults.is_empty();
     apply_defaults(&mut plan, &summary.info);
+    check_containers(&plan, &summary.info).map_err(|error| Failure::usage(anyhow!(error)))?;
     plan.limits.op_timeout = summary.info.op_timeout.unwrap_or(plan.limits.op_timeout);
     if plan.workload.name != WorkloadPlan::ALL {
         registry.workload(&plan.workload.name)?;
@@ -352,10 +353,41 @@ fn apply_defaults(plan: &mut Plan, info: &SystemInfo) {
         let overtime = plan.limits.time.saturating_mul(5).clamp(OVERTIME.0, OVERTIME.1);
         plan.faults.overtime.get_or_insert(overtime);
     }
+    if !plan.cluster.hosts.is_empty() {
+        plan.cluster.nodes = std::mem::take(&mut plan.cluster.hosts);
+    }
     if plan.cluster.nodes.is_empty() {
         let nodes = defaults.nodes.map(|nodes| nodes.clamp(1, MAX_NODES.into()) as u8);
         plan.cluster = embedded_lab(nodes.unwrap_or(LabSpec::default().nodes));
     }
+}
+
+/// Refuses the flags and the hosts that cannot work for a store in containers.
+fn check_containers(plan: &Plan, info: &SystemInfo) -> Result<(), String> {
+    let Some(containers) = &info.containers else { return Ok(()) };
+    let SystemPlan { version, path, image, upgrade, .. } = &plan.system;
+    let hosts = plan.cluster.machines();
+    let is_kubernetes = containers.orchestrator == OrchestratorKind::Kubernetes;
+    let is_member = |host: &&Node| containers.members.iter().any(|name| **name == *host.name);
+    let mistake = if version.is_some() || path.is_some() || image.is_some() || upgrade.is_some() {
+        "--store-version, --store-path, --store-image and --upgrade-to do not apply: make the \
+         image an option that `up` or `update` uses"
+            .into()
+    } else if plan.regions.is_some() {
+        "--regions does not apply: a member that is replaced would lose its delays".into()
+    } else if is_kubernetes && plan.cluster.is_embedded() && hosts.len() < 2 {
+        "--lab-nodes counts its hosts, one of which is for the control plane: pass at least 2"
+            .into()
+    } else if !is_kubernetes && hosts.len() != 1 {
+        "it needs just one host, that of its engine: leave out --lab-nodes, or list only that \
+         host in cluster.toml"
+            .into()
+    } else if let Some(host) = hosts.iter().find(is_member).filter(|_| is_kubernetes) {
+        format!("a host and a member cannot both be named {}: rename one", host.name)
+    } else {
+        return Ok(());
+    };
+    Err(format!("{} runs in containers, so {mistake}", info.name))
 }
 
 /// Reports the keys under `[vendor_statements]` and `[protections]` that no finding could match.
@@ -477,6 +509,7 @@ fn load_system(
         upgrade: planned.upgrade.clone(),
         client_kinds: registry.clients.clone(),
         run_id: plan.id.clone(),
+        cluster: plan.cluster.origin.clone(),
     };
     let system =
         load_source(source, &plan.cluster.nodes, &options).map_err(|error| error.to_string())?;
@@ -486,6 +519,13 @@ fn load_system(
         planned.locator = path.display().to_string();
     }
     planned.source = Some(source.clone());
+    let containers = system.info().containers.as_ref();
+    planned.orchestrator = containers.map(|containers| containers.orchestrator);
+    planned.service = containers.and_then(|containers| containers.service.clone());
+    if containers.is_some() {
+        plan.cluster.hosts = plan.cluster.machines().into();
+        plan.cluster.nodes = system.nodes();
+    }
     selected_build(planned, source).map_err(|error| error.to_string())?;
     if planned.upgrade.as_ref().is_some_and(|upgrade| upgrade.to.image().is_some()) {
         check_takes_image(source).map_err(|error| error.to_string())?;

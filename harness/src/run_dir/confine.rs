@@ -8,24 +8,15 @@ use anyhow::anyhow;
 
 use crate::Failure;
 
-/// Returns the real path of the file or directory `name`, which is relative to `dir`.
-///
-/// # Errors
-/// If it does not exist, or is outside the directory once all links are followed.
-pub(crate) fn follow_inside(dir: &Path, name: impl AsRef<Path>) -> io::Result<PathBuf> {
-    let path = dir.join(name).canonicalize()?;
-    if !path.starts_with(dir.canonicalize()?) {
-        return Err(io::Error::other("it leads out of the directory"));
-    }
-    Ok(path)
-}
-
 /// Resolves the name of a file that is to be read from `dir`.
 ///
 /// # Errors
 /// Unless it is a regular file inside the directory.
 pub(crate) fn resolve_inside(dir: &Path, name: impl AsRef<Path>) -> io::Result<PathBuf> {
-    let path = follow_inside(dir, name)?;
+    let path = dir.join(name).canonicalize()?;
+    if !path.starts_with(dir.canonicalize()?) {
+        return Err(io::Error::other("it leads out of the directory"));
+    }
     if !path.is_file() {
         return Err(io::Error::other("it is not a regular file"));
     }

@@ -12,7 +12,7 @@ mod system_files;
 mod user_owned;
 
 pub(crate) use atomic_write::{write, write_json};
-pub(crate) use confine::{ensure_self_contained, files_below, follow_inside, resolve_inside};
+pub(crate) use confine::{ensure_self_contained, files_below, resolve_inside};
 pub use deposed_analysis::RunRecord;
 pub use layout::{HISTORY, RESULTS, RESULTS_VARIABLE, RunDir, RunStatus};
 pub(crate) use layout::{advice, io_failure, link_latest};

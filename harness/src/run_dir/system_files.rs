@@ -1,4 +1,4 @@
-//! The copy that a run keeps of the user's own files: the client program and the uploads.
+//! The copy that a run keeps of the user's own files: the client program, the uploads and the manifests.
 //!
 //! An export is made from this copy alone. It therefore has the files as they were during the run, and
 //! a plan from elsewhere cannot make it read any others.
@@ -9,8 +9,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 use std::sync::LazyLock;
 
-use deposed_core::System;
 use deposed_core::plan::Plan;
+use deposed_core::{Containers, OrchestratorKind, System};
 use regex::Regex;
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +18,7 @@ use super::confine::{files_below, resolve_inside};
 use super::layout::{RunDir, io_failure};
 use super::read::read_json;
 use crate::Failure;
-use crate::credentials::{is_credential_name, key_lines};
+use crate::credentials::{has_kubernetes_secret, is_credential_name, key_lines};
 use crate::redact::Redactor;
 
 /// The folder of the copy, in a run directory and in an export.
@@ -28,6 +28,11 @@ const INDEX: &str = "system.json";
 const FILE_BYTES_MAX: u64 = 32 << 20;
 /// The number of directories above the description's from which files are copied.
 const LEVELS_MAX: usize = 2;
+/// The files that Compose reads without being told.
+static COMPOSE_FILE: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"/((docker-|podman-)?compose(\.override)?\.ya?ml|\.env|Dockerfile|Containerfile)$")
+        .expect("the pattern is valid")
+});
 
 /// The file `system.json`. Its paths are relative to the run directory.
 #[derive(Debug, Serialize, Deserialize)]
@@ -112,10 +117,65 @@ pub(crate) fn used_files(
     }
     let listed = system.info().client_files.iter().map(|path| normalized(&dir.join(path)));
     named.extend(listed.flat_map(|path| files_below(&path)));
-    // Most of a description is about the nodes, and may have come from a Compose file.
+    named.extend(system.info().containers.iter().flat_map(|containers| manifests(containers, dir)));
+    // Most of a description is about the nodes.
     named.extend(mentioned_files(text, dir).into_iter().filter(|file| file.starts_with(dir)));
     named.retain(|file| !std::env::current_exe().is_ok_and(|program| program == *file));
     with_dependencies(named, dir)
+}
+
+/// Lists the images of a store in containers, and the files that its commands name or read by convention.
+fn manifests(containers: &Containers, dir: &Path) -> Vec<PathBuf> {
+    let listed = containers.files.iter().map(|path| dir.join(path));
+    let images = containers.images.iter().flat_map(std::path::absolute);
+    let mut files =
+        Vec::from_iter(listed.chain(images).flat_map(|path| files_below(&normalized(&path))));
+    for (_, command) in containers.commands() {
+        files.extend(words_of(&command).filter_map(|word| file_in(dir, word)));
+        files.extend(manifests_in_named_directories(&command, dir));
+        if words_of(&command).any(|word| word == "make") {
+            files.extend(file_in(dir, "Makefile"));
+        }
+        if containers.orchestrator != OrchestratorKind::Kubernetes {
+            files.extend(
+                entries_of(dir).filter(|file| COMPOSE_FILE.is_match(&file.to_string_lossy())),
+            );
+        }
+    }
+    files
+}
+
+/// Lists the manifests and charts in the directories that `text` names, as in `kubectl apply -k overlay`.
+fn manifests_in_named_directories(text: &str, base: &Path) -> Vec<PathBuf> {
+    let is_manifest = |file: &PathBuf| {
+        file.extension()
+            .is_some_and(|found| ["yaml", "yml", "json"].iter().any(|known| found == *known))
+    };
+    let mut files = Vec::new();
+    for word in BTreeSet::from_iter(words_of(text).filter(|word| !word.starts_with('/'))) {
+        let dir = normalized(&base.join(word));
+        files.extend(entries_of(&dir).filter(is_manifest));
+        if dir.join("Chart.yaml").is_file() {
+            files.extend(
+                ["templates", "charts", "crds"]
+                    .iter()
+                    .flat_map(|part| files_below(&dir.join(part))),
+            );
+        }
+    }
+    files.retain(|file| file.is_file());
+    files
+}
+
+fn entries_of(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+/// Iterates over the words outside comments that could be paths.
+fn words_of(text: &str) -> impl Iterator<Item = &str> {
+    let code = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+    code.flat_map(|line| line.split(|c: char| !c.is_alphanumeric() && !"_-./".contains(c)))
+        .filter(|word| !word.is_empty())
 }
 
 fn mode(path: &Path) -> u32 {
@@ -138,6 +198,9 @@ fn read_public(file: &Path, is_private: bool, redactor: &Redactor) -> Result<Vec
     let contents = fs::read(file).map_err(|error| error.to_string())?;
     let is_text = !contents.contains(&0);
     let text = String::from_utf8_lossy(&contents);
+    if has_kubernetes_secret(&text) {
+        return Err("it has a Secret or a login of Kubernetes".into());
+    }
     // A program with a key in it is still of use once the key is redacted.
     let keys = key_lines(if is_text { &text } else { "" });
     if !keys.is_empty()
@@ -175,6 +238,9 @@ fn with_dependencies(mut files: BTreeSet<PathBuf>, dir: &Path) -> BTreeSet<PathB
         for base in [beside, dir] {
             let mut found = mentioned_files(&text, base);
             found.extend(imported_files(&text, &file, base));
+            if file.file_stem().is_some_and(|stem| stem == "kustomization") {
+                found.extend(manifests_in_named_directories(&text, beside));
+            }
             // A link in another directory, such as a vendor's, may lead anywhere.
             let is_beside = |candidate: &Path| {
                 candidate.parent() == Some(beside) && resolve_inside(beside, candidate).is_ok()
@@ -188,10 +254,7 @@ fn with_dependencies(mut files: BTreeSet<PathBuf>, dir: &Path) -> BTreeSet<PathB
 
 /// Returns the files whose paths, relative to `base`, occur in `text` outside comments.
 fn mentioned_files(text: &str, base: &Path) -> Vec<PathBuf> {
-    let code = text.lines().filter(|line| !line.trim_start().starts_with('#'));
-    let words =
-        code.flat_map(|line| line.split(|c: char| !c.is_alphanumeric() && !"_-./".contains(c)));
-    let paths = BTreeSet::from_iter(words.filter(|word| word.contains(['.', '/'])));
+    let paths = BTreeSet::from_iter(words_of(text).filter(|word| word.contains(['.', '/'])));
     paths.into_iter().filter_map(|path| file_in(base, path)).collect()
 }
 
@@ -208,14 +271,17 @@ fn imported_files(text: &str, file: &Path, base: &Path) -> Vec<PathBuf> {
         None | Some("pl") => vec!["py", "pm", "rb", "js"],
         Some(own) => vec![own],
     };
-    let entries = fs::read_dir(base).into_iter().flatten().flatten().map(|entry| entry.path());
     let is_named = |path: &PathBuf| {
         path.file_stem().is_some_and(|stem| names.contains(&*stem.to_string_lossy()))
     };
     let is_source = |path: &PathBuf| {
         path.extension().is_some_and(|extension| extensions.iter().any(|own| extension == *own))
     };
-    entries.filter(is_named).flat_map(|path| files_below(&path)).filter(is_source).collect()
+    entries_of(base)
+        .filter(is_named)
+        .flat_map(|path| files_below(&path))
+        .filter(is_source)
+        .collect()
 }
 
 /// Returns the file that `word` names, if it is relative to `base` or lies below it.

@@ -8,15 +8,18 @@ use anyhow::anyhow;
 use deposed_agent::host::{DescribeHost, FindPackages, HostFacts};
 use deposed_core::plan::{Environment, Host};
 use deposed_core::{
-    Build, Client, ClientError, ClientFactory, Cluster, Node, Package, Remote, Service, System,
-    SystemError, Thread,
+    Build, Client, ClientError, ClientFactory, Cluster, Node, NodeState, Package, Remote, Service,
+    System, SystemError, Thread,
 };
 use futures_util::future::join_all;
 
 use crate::Failure;
+use crate::cluster::claim::Claim;
+use crate::cluster::containers::cluster_for;
 use crate::cluster::inventory::{HostKeyPolicy, NodeSpec};
 use crate::cluster::ssh::SshRemote;
 use crate::event::Events;
+use crate::plan::Test;
 
 /// Connects to all nodes concurrently, and warns about host keys that were not strictly checked.
 ///
@@ -71,8 +74,24 @@ pub(super) struct Deployment {
 }
 
 impl Deployment {
-    /// Checks that the system can be set up on every node, and passes its warnings on.
+    /// Places a test's system on the claimed machines of an inventory. Nothing is done there yet.
+    pub(super) fn new(test: &Test, inventory: &[NodeSpec], claim: &Claim) -> Result<Self, Failure> {
+        let system = Arc::clone(&test.system);
+        let cluster = cluster_for(&system, &test.plan.cluster, inventory, claim, &test.redactor);
+        Ok(Self { cluster: cluster.map_err(Failure::usage)?, system })
+    }
+
+    /// Checks that the system can be set up, and passes its warnings on.
     pub(super) async fn preflight(&self, events: &Events) -> Result<(), Failure> {
+        let Some(orchestrator) = self.cluster.orchestrator() else {
+            return self.check_nodes(events).await;
+        };
+        let warnings = orchestrator.preflight().await.map_err(Failure::infrastructure)?;
+        warnings.into_iter().for_each(|warning| events.warn(warning));
+        Ok(())
+    }
+
+    pub(super) async fn check_nodes(&self, events: &Events) -> Result<(), Failure> {
         let Self { cluster, system } = self;
         let checks = on_each(cluster, |remote| system.preflight(cluster, remote)).await;
         all(checks.into_values())?.concat().into_iter().for_each(|warning| events.warn(warning));
@@ -84,10 +103,49 @@ impl Deployment {
         self.cluster.nodes().flat_map(|node| self.system.services(node))
     }
 
-    /// Installs missing packages, starts the system with empty data and waits until it is ready.
-    pub(super) async fn setup(&self, events: &Events) -> Result<(), Failure> {
+    /// Brings a store in containers up, or attaches to it. Its nodes cannot be reached before that.
+    pub(super) async fn bring_up(&self, events: &Events) -> Result<(), Failure> {
+        let Some(orchestrator) = self.cluster.orchestrator() else { return Ok(()) };
+        self.unregister_members().await?;
         self.install(events).await?;
-        self.system.setup(&self.cluster).await.map_err(Failure::infrastructure)
+        orchestrator.bring_up().await.map_err(Failure::infrastructure)?;
+        self.check_nodes(events).await
+    }
+
+    /// Installs missing packages, starts the system with empty data and waits until it is ready. A store in
+    /// containers must have been [brought up](Self::bring_up).
+    pub(super) async fn setup(&self, events: &Events) -> Result<(), Failure> {
+        let Self { cluster, system } = self;
+        if cluster.orchestrator().is_none() {
+            self.install(events).await?;
+            return system.setup(cluster).await.map_err(Failure::infrastructure);
+        }
+        system.start_services(cluster).await.map_err(Failure::infrastructure)?;
+        system.initialize(cluster).await.map_err(Failure::infrastructure)?;
+        system.all_joined(cluster).await.map_err(Failure::infrastructure)
+    }
+
+    /// Undoes the setup, however far it has come.
+    pub(super) async fn tear_down(&self) -> Result<(), Failure> {
+        let Self { cluster, system } = self;
+        let Some(orchestrator) = cluster.orchestrator() else {
+            return all(on_each(cluster, |remote| system.teardown(remote)).await.into_values())
+                .map(drop);
+        };
+        let taken_down = orchestrator.take_down().await.map_err(Failure::infrastructure);
+        all([taken_down, self.unregister_members().await]).map(drop)
+    }
+
+    /// Removes the members' records from every host, since they may have been on any.
+    async fn unregister_members(&self) -> Result<(), Failure> {
+        let Self { cluster, system } = self;
+        let results = on_each(cluster.machines(), |host| async move {
+            for member in cluster.remotes() {
+                NodeState::new(system.name(), member.node()).teardown(host).await?;
+            }
+            Ok::<_, SystemError>(())
+        });
+        all(results.await.into_values()).map(drop)
     }
 
     /// Installs the packages that the nodes lack.
@@ -99,7 +157,7 @@ impl Deployment {
             }
             self.system.install(remote).await
         };
-        let installed = on_each(&self.cluster, install).await;
+        let installed = on_each(self.cluster.machines(), install).await;
         for (node, packages) in &installed {
             if let Ok(packages @ [_, ..]) = packages.as_deref() {
                 events.warn(format!("installed {} on {node}", packages.join(", ")));
@@ -145,7 +203,7 @@ impl Deployment {
                 packages: remote.ask(FindPackages { names: names.clone() }).await.ok()?,
             })
         };
-        let hosts = on_each(&self.cluster, describe).await;
+        let hosts = on_each(self.cluster.machines(), describe).await;
         let nodes =
             hosts.into_iter().map(|(node, host)| (node, host.unwrap_or_default())).collect();
         let versions = on_each(&self.cluster, |remote| self.system.version(remote)).await;

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use deposed_agent::ListFaults;
+use deposed_agent::brought_up::ListBroughtUp;
 use deposed_agent::claim::{CLAIM_TIME, Claimant, Claims, ReadClaim};
 use deposed_agent::deployment::{Leftover, ListLeftovers, RemoveLeftover};
-use deposed_core::{Cluster, Remote, RemoteError};
+use deposed_core::{Cluster, OrchestratorError, Remote, RemoteError};
 use deposed_nemeses::{heal_all, release_nodes};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -17,6 +18,7 @@ use tokio::time::{Instant, sleep};
 use super::deployment::all;
 use crate::Failure;
 use crate::cluster::claim::{self, CONFIRMATION_LASTS, Claim, Unclaimed};
+use crate::cluster::containers::{access_of, list_brought_up, remove_cordons, remove_leftover};
 use crate::cluster::inventory::NodeSpec;
 use crate::cluster::ssh::SshRemote;
 use crate::cluster::{is_dark, machine_control, power_cycle};
@@ -59,6 +61,14 @@ pub struct Healing {
     pub removed: Vec<String>,
 }
 
+impl Healing {
+    fn add_removed(&mut self, system: &str) {
+        if self.removed.iter().all(|known| known != system) {
+            self.removed.push(system.into());
+        }
+    }
+}
+
 /// The result for each node, by name.
 pub type Healings = BTreeMap<String, Result<Healing, Failure>>;
 
@@ -73,7 +83,7 @@ pub(crate) fn healer(is_unattended: bool) -> Claimant {
 /// run has left there. An unreachable node does not keep the others from being healed.
 ///
 /// # Errors
-/// If somebody else still claims any of the nodes after the wait.
+/// If somebody else still claims any of the nodes after the wait, or the `down` of a store in containers fails.
 pub async fn heal(
     claimant: &Claimant,
     nodes: &[NodeSpec],
@@ -90,9 +100,32 @@ pub async fn heal(
         };
         (name, healing.map(|healing| Healing { is_powered_on: host.is_powered_on, ..healing }))
     };
-    let healings = join_all(hosts.into_iter().map(heal_host)).await;
+    let mut healings = Healings::from_iter(join_all(hosts.into_iter().map(heal_host)).await);
+    let taken_down = take_down_stores(claim.cluster(), nodes, events).await;
     claim.release().await;
-    Ok(healings.into_iter().collect())
+    for system in taken_down.map_err(Failure::infrastructure)? {
+        healings.values_mut().flatten().for_each(|healing| healing.add_removed(&system));
+    }
+    Ok(healings)
+}
+
+/// Takes down the stores that runs have brought up through an orchestrator, and returns their systems. The hosts
+/// must have been healed, since a fault may keep the orchestrator from working.
+async fn take_down_stores(
+    hosts: &Cluster,
+    inventory: &[NodeSpec],
+    events: &Events,
+) -> Result<Vec<String>, OrchestratorError> {
+    let mut removed = Vec::new();
+    let Ok(access) = access_of(inventory) else { return Ok(removed) };
+    remove_cordons(access, hosts).await?;
+    for store in list_brought_up(hosts).await? {
+        match remove_leftover(&store, None, access, hosts).await? {
+            Some(warning) => events.warn(warning),
+            None => removed.push(store.system),
+        }
+    }
+    Ok(removed)
 }
 
 /// Lists what [`heal`] would do now. It changes nothing, except that a node gets the agent if it lacks it.
@@ -115,13 +148,19 @@ pub(crate) async fn preview_heal(claimant: &Claimant, nodes: &[NodeSpec]) -> Hea
             leftovers
                 .retain(|leftover| !host.rivals.kept.contains_key(leftover.deployment.system()));
         }
-        Ok(Healing {
+        let mut healing = Healing {
             claims: (!host.rivals.is_empty()).then(|| claim::describe(&host.rivals)),
             is_powered_on: false,
             may_be_power_cycled: false,
             faults,
             removed: leftovers.iter().map(|leftover| leftover.deployment.system().into()).collect(),
-        })
+        };
+        for store in remote.ask(ListBroughtUp).await.map_err(Failure::infrastructure)? {
+            if !(claimant.is_unattended && host.rivals.kept.contains_key(&store.system)) {
+                healing.add_removed(&store.system);
+            }
+        }
+        Ok(healing)
     };
     let names = nodes.iter().map(|spec| spec.node.name.to_string());
     names.zip(join_all(nodes.iter().map(preview)).await).collect()

@@ -7,6 +7,7 @@ use deposed_workloads::share_with_labs;
 
 use crate::Failure;
 use crate::cluster::inventory::{ClusterArgs, ControllerEnv, NodeSpec};
+use crate::plan::fetch_orchestrator;
 
 /// Makes a plan's builds and images visible to the nodes of labs that start afterwards.
 pub fn share_builds(plan: &Plan) {
@@ -20,7 +21,8 @@ pub fn share_builds(plan: &Plan) {
         .for_each(share_with_labs);
 }
 
-/// Starts a lab for a system, and returns its nodes with a guard that removes it when dropped.
+/// Starts a lab for a system, and returns its nodes with a guard that removes it when dropped. For a store in
+/// containers, the nodes are the hosts of its orchestrator.
 ///
 /// The process moves into the lab's network namespace, so this must be called once, before any
 /// thread or async runtime is started.
@@ -34,8 +36,9 @@ pub fn start_lab(
 ) -> Result<(Vec<NodeSpec>, (Lab, Hub)), Failure> {
     let mut spec =
         LabSpec { nodes: nodes.try_into().map_err(Failure::usage)?, ..LabSpec::default() };
-    if let Some(gib) = system.lab_disk_gib {
-        spec.reserve_disks(gib);
+    spec.provide_for(system);
+    if let Some(kind) = spec.orchestrator {
+        spec.conda_packages = fetch_orchestrator(kind, &mut |_| {})?;
     }
     let hub = Hub::enter().map_err(Failure::infrastructure)?;
     let lab = Lab::up(&hub, &spec).map_err(Failure::infrastructure)?;

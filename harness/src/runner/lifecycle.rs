@@ -75,8 +75,14 @@ pub async fn run(
         let claim =
             Claim::take(&cluster, claimant(purpose, Some(test.plan.limits.time)), false).await;
         let claim = claim.map_err(infrastructure)?;
-        let deployment =
-            Deployment { cluster: claim.cluster().clone(), system: Arc::clone(&test.system) };
+        let deployment = match Deployment::new(test, nodes, &claim) {
+            Ok(deployment) => deployment,
+            Err(failure) => {
+                claim.release().await;
+                return Err(failure.into());
+            }
+        };
+        let members = deployment.cluster.clone();
         let is_complete = &AtomicBool::new(false);
         let mut runner = Runner {
             test,
@@ -100,6 +106,7 @@ pub async fn run(
         let result = tokio::select! {
             result = runner.run() => result,
             never = stop_at_loss(&claim, is_complete, interrupt) => match never {},
+            never = stop_at_stray_member(&members, is_complete, interrupt) => match never {},
         };
         drop(runner);
         claim.release().await;
@@ -142,11 +149,26 @@ async fn stop_at_loss(
     std::future::pending().await
 }
 
+/// Likewise ends a run when a member is on a host that the inventory lacks. It would be taken for dead.
+async fn stop_at_stray_member(
+    members: &Cluster,
+    is_complete: &AtomicBool,
+    interrupt: &Interrupt,
+) -> Infallible {
+    if let Some(orchestrator) = members.orchestrator() {
+        let _ = orchestrator.stray_member().wait_for(Option::is_some).await;
+        if !is_complete.load(Ordering::Relaxed) {
+            while interrupt.raise("a member on an unknown host") < InterruptLevel::HealOnly {}
+        }
+    }
+    std::future::pending().await
+}
+
 /// Connects to those of `nodes` that the plan uses, which may be fewer than all.
 async fn connect_all(nodes: &[NodeSpec], plan: &Plan, events: &Events) -> Result<Cluster, Failure> {
     let done = events.step("connect");
     let mut used = nodes.to_vec();
-    used.retain(|spec| plan.cluster.nodes.iter().any(|node| node.name == spec.node.name));
+    used.retain(|spec| plan.cluster.machines().iter().any(|node| node.name == spec.node.name));
     let cluster = connect(&used, events).await?;
     done(&cluster.nodes().map(|node| &*node.name).collect::<Vec<_>>().join(" "));
     Ok(cluster)
@@ -204,6 +226,12 @@ impl Runner<'_> {
             .unwrap_or_else(|reason| Err(Ending::Bug { reason }));
         let mut result =
             result.unwrap_or_else(|ending| RunResult { ending, ..RunResult::default() });
+        if let Some(orchestrator) = self.deployment.cluster.orchestrator()
+            && let Some(stray) = orchestrator.stray_member().borrow().as_ref()
+            && result.verdict.is_none()
+        {
+            result.ending = infrastructure(stray);
+        }
         if self.claim.loss().is_none() {
             self.clean_up(&mut result).await;
         }
@@ -254,7 +282,6 @@ impl Runner<'_> {
         if result.verdict != Some(Verdict::Valid) {
             self.keep_stacks(result).await;
         }
-        let Deployment { cluster, system } = &self.deployment;
         if let Some(run) = self.checked.take() {
             let stop = shutdown::shut_down(&self.deployment, &mut self.follower, &run, self.events);
             if let Some(Some(again)) = self.interrupt.unless(InterruptLevel::HealOnly, stop).await {
@@ -266,8 +293,8 @@ impl Runner<'_> {
             return self.keep_store("after it was stopped").await;
         }
         let done = self.events.step("teardown");
-        match all(on_each(cluster, |remote| system.teardown(remote)).await.into_values()) {
-            Ok(_) => done(""),
+        match self.deployment.tear_down().await {
+            Ok(()) => done(""),
             Err(error) if result.ending == Ending::Normal => {
                 result.ending = infrastructure(format!("teardown failed: {error}"))
             }
@@ -291,7 +318,7 @@ impl Runner<'_> {
         let keep =
             || KeepStore { system: name.into(), who: self.claim.claimant().who.clone(), time };
         let kept =
-            all(on_each(&self.deployment.cluster, |remote| remote.ask(keep())).await.into_values());
+            all(on_each(self.claim.cluster(), |remote| remote.ask(keep())).await.into_values());
         self.events.warn(match kept {
             Ok(_) => format!(
                 "--keep: {name} was left on the nodes {state}, and claims them for {}; your next run of {name} \
@@ -302,16 +329,26 @@ impl Runner<'_> {
         });
     }
 
-    /// Makes every check that can refuse the run. Only deposed's own files and rules are touched.
+    /// Makes every check that can refuse the run. Only deposed's own files and rules are touched, except that a
+    /// store in containers has to be up before its faults can be prepared.
     async fn preflight(&mut self) -> Result<Prepared, Ending> {
-        let done = self.events.step("preflight");
+        let mut done = self.events.step("preflight");
         let (Deployment { cluster, system }, plan) = (&self.deployment, &self.test.plan);
         // A fault left by an earlier run would be blamed on the store.
         all(heal_all(cluster).await.into_values())?;
         let exposure = self.test.exposure_warning(self.nodes);
         exposure.into_iter().for_each(|warning| self.events.warn(warning));
         self.deployment.preflight(self.events).await?;
-        let own_clocks = self.nodes.iter().filter(|spec| spec.clock == ClockOwner::Own);
+        if cluster.orchestrator().is_some() {
+            done("");
+            done = self.events.step(if system.info().attached { "attach" } else { "up" });
+            self.pending.teardown = true;
+            self.deployment.bring_up(self.events).await?;
+        }
+        // A member shares its host's clock, even if it has that host's name.
+        let owns_clock =
+            |spec: &&NodeSpec| spec.clock == ClockOwner::Own && cluster.orchestrator().is_none();
+        let own_clocks = self.nodes.iter().filter(owns_clock);
         let context = FaultContext {
             cluster: cluster.clone(),
             system: Arc::clone(system),
@@ -467,7 +504,8 @@ impl Runner<'_> {
         let boot_time = controls.map(|control| control.boot_timeout()).max().unwrap_or_default();
         // A wait for readiness that is cut short would blame the harness for a node that stays down.
         let services = plan.cluster.nodes.iter().flat_map(|node| self.test.system.services(node));
-        let ready_time: Duration = services.map(|service| service.start_timeout()).sum();
+        let ready_time: Duration =
+            services.map(|service| service.start_timeout() + service.back_off_allowance()).sum();
         let silences = self.follower.silences.take().expect("a run has one workload");
         let deployment = self.deployment.clone();
         let limits = plan.limits;
@@ -573,6 +611,7 @@ impl Runner<'_> {
             plan: Some(plan.id),
             system: Some(plan.system.name),
             workload: Some(plan.workload.name),
+            service: plan.system.service.clone(),
             failover_ms: plan.system.failover_time.map(|time| time.as_millis() as u64),
             keyed: workload.keyed(),
             parts: self.parts(),

@@ -79,10 +79,13 @@ impl Shrink {
             test.plan.system.protections.clear();
         }
         let mut original = config_of(&test.redactor.plan(plan), &origin);
+        original.nodes = test.plan.cluster.nodes.len();
         // The user's choices for the trials hold in all of them.
         original.settings.retain(|name, _| design.set.iter().all(|(chosen, _)| chosen != name));
-        let may_resize =
-            plan.cluster.is_embedded() && plan.regions.is_none() && design.lab_nodes.is_none();
+        let may_resize = plan.cluster.is_embedded()
+            && plan.regions.is_none()
+            && design.lab_nodes.is_none()
+            && test.plan.cluster.hosts.is_empty();
         let clock = Clock::start(self.budget, &[]);
         let (schema, runs) = (Manifest::SCHEMA, self.runs);
         let manifest = Manifest {

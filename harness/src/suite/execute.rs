@@ -173,7 +173,10 @@ fn engine_for<'a>(
     }
     let claimant = claimant(format!("the suite {}", dir.manifest.name), budget);
     let mut engine = Engine::new(campaigns, pool, Claimant { is_unattended: true, ..claimant })?;
-    let is_deployed = |system: Option<SystemInfo>| system.is_some_and(|system| !system.attached);
+    // The hosts of containers may have strangers on them.
+    let is_deployed = |system: Option<SystemInfo>| {
+        system.is_some_and(|system| !system.attached && system.containers.is_none())
+    };
     engine.settings.heals = true;
     engine.settings.may_power_cycle =
         systems(&dir.manifest.cells, &campaigns.registry).into_iter().all(is_deployed);

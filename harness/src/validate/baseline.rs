@@ -4,7 +4,8 @@
 //! A fault that ends before any timer runs out tests little. So each family strikes the leader and a
 //! follower for [longer than all timers](Timers::long), whatever the seed. And each fault of storage
 //! strikes a node that every write needs, each fault of the clients' links makes them give up, and the
-//! largest minority is replaced at once.
+//! largest minority is replaced at once. The faults of an orchestrator differ too much for one to stand for its family,
+//! so each of them is played.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -74,6 +75,11 @@ pub(super) enum Subject {
         option: Option<&'static str>,
         target: TargetRule,
     },
+    /// The fault of the orchestrator with this name, for longer than every timer.
+    Orchestrator {
+        fault: String,
+        target: TargetRule,
+    },
     /// The largest minority leaves the cluster at once, and returns.
     Minority,
 }
@@ -84,7 +90,8 @@ impl Subject {
         match self {
             Self::Long(long) => long.name(),
             Self::Storage { fault, target } => format!("{fault} on a needed {}", target.name()),
-            Self::ClientLinks { fault, option: None, target } => {
+            Self::ClientLinks { fault, option: None, target }
+            | Self::Orchestrator { fault, target } => {
                 format!("{fault} on {}", target.name())
             }
             Self::ClientLinks { fault, option: Some(option), target } => {
@@ -101,6 +108,7 @@ impl Subject {
             Self::Storage { fault, .. } => {
                 vec![(store.family_of(fault), None), (FaultFamily::Crash, None)]
             }
+            Self::Orchestrator { fault, .. } => vec![(store.family_of(fault), None)],
             Self::ClientLinks { .. } => vec![(Clients, None)],
             Self::Minority => vec![(FaultFamily::Membership, None)],
         })
@@ -109,7 +117,7 @@ impl Subject {
     /// The time that it is expected to take, with its ending.
     pub(super) fn time(&self, timers: Timers) -> Duration {
         match self {
-            Self::Long(_) | Self::Minority => LongFault::time(timers),
+            Self::Long(_) | Self::Orchestrator { .. } | Self::Minority => LongFault::time(timers),
             Self::ClientLinks { .. } => CLIENTS_GIVE_UP + RECOVERY,
             Self::Storage { .. } => timers.failover + RECOVERY + timers.ending(),
         }
@@ -204,6 +212,7 @@ pub(super) fn trials(store: &Store, cluster: &SizedCluster) -> Vec<(Variant, Vec
         add(variant, long(deposing), DEPOSING.len());
     }
     if let Some(main) = variants.first() {
+        add(main, orchestrator_experiments(cluster), FAULTS_PER_TRIAL);
         add(main, storage_experiments(cluster), FAULTS_PER_TRIAL);
         add(main, client_experiments(cluster), FAULTS_PER_TRIAL);
         let resizable = store
@@ -219,6 +228,18 @@ pub(super) fn trials(store: &Store, cluster: &SizedCluster) -> Vec<(Variant, Vec
     }
     trials.sort_by_key(|(_, experiments)| !experiments[0].ends(store).is_empty());
     trials
+}
+
+fn orchestrator_experiments(cluster: &SizedCluster) -> Vec<Subject> {
+    let own = cluster.faults.iter().filter(|fault| fault.abilities.needs_orchestrator);
+    // The cut of a host takes the place of the plain partition among the long faults, which comes here instead.
+    let faults = own.filter_map(|fault| {
+        if fault.family == Partition { cluster.plain(Partition) } else { Some(fault) }
+    });
+    let on_first_target = |own: &UsableFault| {
+        Some(Subject::Orchestrator { fault: own.name.clone(), target: *own.targets.first()? })
+    };
+    faults.filter_map(on_first_target).collect()
 }
 
 fn storage_experiments(cluster: &SizedCluster) -> Vec<Subject> {

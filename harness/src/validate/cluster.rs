@@ -10,7 +10,7 @@ use deposed_core::{
     WaiverForecast, When,
 };
 use deposed_history::Disturbance;
-use deposed_history::disturbance::Disk;
+use deposed_history::disturbance::{Disk, Processes};
 use deposed_nemeses::{AT_CRASH_POINTS, Abilities, NemesisKind};
 
 use super::timers::Skew;
@@ -73,7 +73,7 @@ pub(super) enum TargetRule {
     Shape(PartitionShape),
     /// The nodes that have a role around the present victim.
     Role(Role),
-    /// The default target of a fault that only some nodes can have.
+    /// The default target of a fault that only some nodes can have, or that affects all alike.
     Default,
 }
 
@@ -200,6 +200,11 @@ impl UsableFault {
             Some(own) if own.scripts.len() < replicas => vec![TargetRule::Default],
             _ => TargetRule::all_for(kind, replicas),
         };
+        // Containers lose unsynced writes only with their hosts, and what a minority loses the others replace.
+        if system.info().containers.is_some() && kind.disturbance.processes == Processes::PoweredOff
+        {
+            targets.push(TargetRule::All);
+        }
         let operation = own.and_then(|own| own.operation).filter(|_| kind.instantaneous);
         if operation.is_some() && targets.contains(&TargetRule::FOLLOWER) {
             targets.push(TargetRule::SameNode);
@@ -207,6 +212,7 @@ impl UsableFault {
         let at_crash_points = at_crash_point_of(Role::Victim);
         let forecast = WaiverForecast::new(plan, &**system);
         let is_tolerated = |target: &TargetRule| {
+            let target = if kind.abilities.hits_cluster { TargetRule::All } else { *target };
             !forecast.exceeds_tolerance(target.spec(&kind.name).target.as_ref(), kind.disturbance)
         };
         match kind.family() {
@@ -216,6 +222,12 @@ impl UsableFault {
             }
             FaultFamily::Damage if replicas < 3 => {
                 return Err("only a minority is damaged, which takes three replicas".into());
+            }
+            _ if kind.abilities.hits_cluster && !is_tolerated(&TargetRule::All) => {
+                return Err(
+                    "the orchestrator may take more replicas at once than the store tolerates"
+                        .into(),
+                );
             }
             _ if !is_tolerated(&TargetRule::FOLLOWER) => {
                 return Err("the store tolerates that on none of its replicas".into());
@@ -254,7 +266,8 @@ impl UsableFault {
     pub(super) fn needs_own_node(&self) -> bool {
         use FaultFamily::{Damage, Membership, Storm, Upgrade};
         let Abilities { needs_healthy_cluster, needs_crash_point, .. } = self.abilities;
-        let is_special = matches!(self.family, Damage | Membership | Upgrade | Storm);
+        let is_special = matches!(self.family, Damage | Membership | Upgrade | Storm)
+            || self.abilities.hits_cluster;
         !(self.is_plain() || needs_healthy_cluster || needs_crash_point || is_special)
     }
 
@@ -287,6 +300,7 @@ impl UsableFault {
     /// Whether the fault leaves its nodes serving, so that it can stay while other moves come and go.
     pub(super) const fn lingers(&self) -> bool {
         matches!(self.family, FaultFamily::Clock | FaultFamily::Packets)
+            || self.abilities.hits_cluster && !self.is_event
     }
 
     /// Whether the fault lasts, and leaves its node's machine able to take a command.
@@ -305,6 +319,9 @@ impl TargetRule {
         let is_on_cluster = matches!(kind.family(), FaultFamily::Upgrade | FaultFamily::Storm);
         if kind.abilities.needs_crash_point || is_on_cluster {
             return Vec::new();
+        }
+        if kind.abilities.hits_cluster {
+            return vec![Self::Default];
         }
         let mut targets = vec![Self::LEADER, Self::FOLLOWER];
         // A node's part in recent events makes no difference to its clients.

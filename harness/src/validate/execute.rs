@@ -43,7 +43,7 @@ impl Validation {
         let pool = campaigns.choose_equal_pool(self.design.lab_nodes, None)?;
         campaigns.check_executor(&pool)?;
         let target = Target::prepare(campaigns, &self.design, &pool)?;
-        let jobs = campaigns.expected_jobs(&pool, USUAL_JOBS_PER_CORE);
+        let jobs = campaigns.expected_jobs(&pool, USUAL_JOBS_PER_CORE, &target.test.plan);
         let baseline = baseline::estimate(&target.store, jobs);
         let mut dir = self.open(campaigns, &target.test.plan, baseline.default_budget())?;
         let _lock = dir.lock()?;
@@ -87,7 +87,7 @@ impl Validation {
             let Target { test, store, .. } =
                 Target::new(campaigns, &self.design, hosts, Fetch::Nothing)?;
             if text.is_empty() {
-                let jobs = campaigns.expected_jobs(pool, USUAL_JOBS_PER_CORE);
+                let jobs = campaigns.expected_jobs(pool, USUAL_JOBS_PER_CORE, &test.plan);
                 text = self.describe_time(&baseline::estimate(&store, jobs));
             }
             text += &plan::dry_run_of_search(&test, Hosts::nodes_of(hosts), &store.search());
@@ -148,31 +148,30 @@ impl Validation {
         dir.manifest.focus = focus;
         dir.manifest.clock = Clock::start(Clock::used_by(&dir.records) + time, &dir.records);
         let mut announced = finding_keys(dir);
-        let stopped =
-            run_with_status(engine, dir, Jobs::PerCore(1), "validating", |dir, is_due| {
-                let keys = finding_keys(dir);
-                if !is_due && keys.is_subset(&announced) {
-                    return Ok(());
-                }
-                let new = &keys - &announced;
-                announced.extend(keys);
-                let card = publish(engine, dir, Some(STILL_RUNNING.into()))?;
-                for finding in
-                    card.findings.iter().filter(|found| new.contains(&FindingKey::of(found)))
-                {
-                    let time = minutes(Duration::from_secs(finding.found_after_seconds));
-                    campaigns.note(&format!(
-                        "{time} FOUND in trial {}: {} ({})",
-                        finding.first_trial, finding.signature, finding.impact
-                    ));
-                    campaigns.note(&format!("      {}", finding.occurrence));
-                }
-                let has_failed = card.verdict_for(self.fail_on) == Verdict::Invalid;
-                if self.fail_fast && has_failed && campaigns.interrupt.by().is_none() {
-                    campaigns.interrupt.raise(deposed_analysis::FAIL_FAST);
-                }
-                Ok(())
-            });
+        let jobs = Jobs::PerCore(1, dir.manifest.plan.system.orchestrator);
+        let stopped = run_with_status(engine, dir, jobs, "validating", |dir, is_due| {
+            let keys = finding_keys(dir);
+            if !is_due && keys.is_subset(&announced) {
+                return Ok(());
+            }
+            let new = &keys - &announced;
+            announced.extend(keys);
+            let card = publish(engine, dir, Some(STILL_RUNNING.into()))?;
+            for finding in card.findings.iter().filter(|found| new.contains(&FindingKey::of(found)))
+            {
+                let time = minutes(Duration::from_secs(finding.found_after_seconds));
+                campaigns.note(&format!(
+                    "{time} FOUND in trial {}: {} ({})",
+                    finding.first_trial, finding.signature, finding.impact
+                ));
+                campaigns.note(&format!("      {}", finding.occurrence));
+            }
+            let has_failed = card.verdict_for(self.fail_on) == Verdict::Invalid;
+            if self.fail_fast && has_failed && campaigns.interrupt.by().is_none() {
+                campaigns.interrupt.raise(deposed_analysis::FAIL_FAST);
+            }
+            Ok(())
+        });
         publish(engine, dir, stopped)
     }
 }

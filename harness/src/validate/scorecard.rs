@@ -61,7 +61,7 @@ impl Scoring<'_> {
         let mut hosts = Vec::new();
         if !plan.cluster.is_embedded() {
             hosts.extend(
-                plan.cluster.nodes.iter().map(|node| format!("{} ({})", node.name, node.addr)),
+                plan.cluster.machines().iter().map(|node| format!("{} ({})", node.name, node.addr)),
             );
         }
         let unmet_needs = self.runs().flat_map(|run| run.unsupported.keys());
@@ -93,6 +93,7 @@ impl Scoring<'_> {
             declared: plan.system.guarantees.clone(),
             declined_faults: plan.system.declined_faults.clone(),
             has_client_retries: plan.system.has_client_retries,
+            has_service: self.store.has_service,
             waived_anomalies: self.waived_anomalies(),
             failovers: self.failovers(),
             timers: plan.system.timers.clone(),
@@ -386,6 +387,12 @@ impl Scoring<'_> {
             let why = "the disk model keeps an unsynced directory entry once any file is synced, \
                        and keeps overwritten blocks when their sync fails";
             omit("some losses on disk", why);
+        }
+        if self.manifest.plan.system.orchestrator.is_some() {
+            omit(
+                "restarts within storms, and crash points of the first start",
+                "the orchestrator decides when a container starts",
+            );
         }
         let waits = Vec::from_iter(self.records.iter().flat_map(Record::snapshot_waits));
         if !waits.is_empty() && !waits.contains(&true) {

@@ -34,6 +34,8 @@ pub(crate) struct Store {
     pub(super) alternatives: BTreeMap<String, Vec<String>>,
     /// The alternatives with which reads may be stale, as far as a workload depends on that.
     pub(super) stale_alternatives: Vec<(String, String)>,
+    /// Whether clients go through a Kubernetes Service, by default or with some alternative.
+    pub(super) has_service: bool,
     /// The protections that its options can switch on, and the values of those options.
     pub(super) protections: Vec<Protection>,
     pub(super) options: BTreeMap<String, String>,
@@ -127,7 +129,8 @@ impl Store {
         let usual =
             USUAL_SIZES.into_iter().filter(|&size| is_uniform && (may_grow || size < nodes));
         // An attached store has the size and the configuration that its owner gave it.
-        for size in usual.chain(info.min_nodes).filter(|_| !info.attached) {
+        let has_fixed_size = info.attached || info.containers.is_some();
+        for size in usual.chain(info.min_nodes).filter(|_| !has_fixed_size) {
             if clusters.iter().all(|cluster| cluster.nodes != size)
                 && let Ok(test) = plan::validate(resized(base, size), registry, consent)
             {
@@ -141,8 +144,15 @@ impl Store {
         alternatives.retain(|name, _| is_free(name));
         let mut stale_alternatives = Vec::new();
         if workloads.iter().any(|workload| workload.needs_fresh_reads) {
-            stale_alternatives = with_stale_reads(&alternatives, base, registry, consent);
+            let is_stale = |plan: &Plan| !plan.system.guarantees.linearizable_reads;
+            stale_alternatives =
+                alternatives_where(is_stale, &alternatives, base, registry, consent);
         }
+        let is_routed = |plan: &Plan| plan.system.service.is_some();
+        let has_service = is_routed(plan)
+            || plan.system.orchestrator.is_some()
+                && !alternatives_where(is_routed, &alternatives, base, registry, consent)
+                    .is_empty();
         let mut left_out = Vec::new();
         for (noun, reasons) in [("workload", no_workloads), ("fault", no_faults)] {
             left_out
@@ -178,6 +188,7 @@ impl Store {
             stress,
             alternatives,
             stale_alternatives,
+            has_service,
             protections,
             options,
             clusters,
@@ -325,30 +336,35 @@ impl Store {
     }
 }
 
-/// Returns each option and alternative with which a store does not promise fresh reads.
-fn with_stale_reads(
+/// Returns each option and alternative with which the resolved plan meets a condition.
+fn alternatives_where(
+    condition: impl Fn(&Plan) -> bool,
     alternatives: &BTreeMap<String, Vec<String>>,
     base: &Plan,
     registry: &crate::Registry,
     consent: Consent,
 ) -> Vec<(String, String)> {
-    let mut stale = Vec::new();
+    let mut found = Vec::new();
     for (name, values) in alternatives {
         for value in values {
             let mut plan = base.clone();
             plan.system.set.insert(name.clone(), value.clone());
             let test = plan::validate(plan, registry, consent);
-            if test.is_ok_and(|test| !test.plan.system.guarantees.linearizable_reads) {
-                stale.push((name.clone(), value.clone()));
+            if test.is_ok_and(|test| condition(&test.plan)) {
+                found.push((name.clone(), value.clone()));
             }
         }
     }
-    stale
+    found
 }
 
 /// Returns a plan with this many nodes: a lab of that size, or the first nodes of a cluster.
 fn resized(base: &Plan, nodes: usize) -> Plan {
     let mut plan = base.clone();
+    // A store in containers has the members that its description names, on all the hosts.
+    if !plan.cluster.hosts.is_empty() {
+        return plan;
+    }
     match u8::try_from(nodes) {
         Ok(nodes) if plan.cluster.is_embedded() => plan.cluster = plan::embedded_lab(nodes),
         _ => plan.cluster.nodes.truncate(nodes),

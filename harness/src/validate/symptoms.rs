@@ -119,7 +119,7 @@ impl Harshness {
             Column::Family(Crash) => Some(Self::Crash),
             Column::Family(PowerLoss | Disk | Damage | Membership | Upgrade | Storm)
             | Column::CrashPoints => Some(Self::CrashAndMore),
-            Column::Family(Clock | Suspend | Clients | Operation | Other)
+            Column::Family(Clock | Suspend | Clients | ControlPlane | Operation | Other)
             | Column::NoFaults
             | Column::Mixes => None,
         }

@@ -61,6 +61,9 @@ impl Target {
             _ => campaigns.resolve(plain)?,
         };
         take_builds(&mut base, &test.plan);
+        if !test.plan.cluster.hosts.is_empty() {
+            base.cluster = test.plan.cluster.clone();
+        }
         let refuse = |one: &str, why: &str| Failure::usage(anyhow!("--guarantee {one}: {why}"));
         for one in &overrides {
             test.plan.system.guarantees.apply(one).map_err(|why| refuse(one, &why.to_string()))?;

@@ -650,6 +650,44 @@ fn the_baseline_gets_past_a_finding_and_comes_before_its_reductions() {
 }
 
 #[test]
+fn only_a_store_in_containers_meets_the_faults_of_an_orchestrator() {
+    let description = include_str!("../../tests/end_to_end/containers/operator/system.toml");
+    let registry = Registry::builtin().with_system_toml("kv-operator", description);
+    let mut base = Plan { cluster: plan::embedded_lab(4), ..Plan::new("kv-operator", 1) };
+    base.faults.faults = deposed_core::FaultPlan::none().faults;
+    let test = plan::validate(base.clone(), &registry, Consent::default()).unwrap();
+    let store = Store::new(&test, &base, Consent::default(), true);
+    assert!(store.left_out.iter().any(|omission| omission.what.contains("disk-full")));
+
+    let records = simulate_with(0, &store, &Coverage::default(), |_, _| {});
+    let faults_of = |purpose: Purpose| {
+        let own = records.iter().filter(move |record| record.trial.purpose == purpose);
+        let scenarios = own.flat_map(|record| &record.trial.config.faults.scenario);
+        BTreeSet::from_iter(
+            scenarios.flat_map(|scenario| scenario.faults()).map(|spec| &*spec.kind),
+        )
+    };
+    assert!(faults_of(Purpose::Baseline).contains("partition"));
+    for kind in registry.nemeses.kinds().iter().filter(|kind| kind.abilities.needs_orchestrator) {
+        let name = &*kind.name;
+        assert!(
+            faults_of(Purpose::Baseline).contains(name) && faults_of(Purpose::Walk).contains(name),
+            "{name}"
+        );
+        assert!(!TOY_STORE.search().faults.contains(name));
+        assert!(TOY_STORE.left_out.iter().all(|omission| !omission.what.contains(name)));
+    }
+    for record in &records {
+        plan::validate(
+            store.plan(&record.trial.config, &test.plan, 1),
+            &registry,
+            Consent::default(),
+        )
+        .unwrap();
+    }
+}
+
+#[test]
 fn most_walks_get_past_a_finding_that_needs_no_fault() {
     for_each_seed(|seed| {
         let records = simulate(seed, |trial, outcome| {

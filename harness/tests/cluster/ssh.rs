@@ -417,6 +417,26 @@ async fn bastion_without_forwarding_is_explained() {
 }
 
 #[tokio::test]
+async fn a_command_carries_the_channel_in_place_of_ssh() {
+    let mut spec = NodeSpec::new("n1", [127, 0, 0, 1].into());
+    // Like a container, this host has its own name and files, so the agent must be uploaded.
+    let enter =
+        "hostname inner && mount -t tmpfs none /var/lib && mount -t tmpfs none /run && exec $0";
+    spec.command = Some(format!("echo warning >&2; unshare --uts --mount sh -c '{enter}'"));
+    let remote = connect(&spec).await;
+    assert_eq!(remote.run(Command::new("hostname")).await.unwrap(), "inner");
+    remote.disconnect();
+    assert_eq!(remote.run(Command::new("cat").stdin("again")).await.unwrap(), "again");
+
+    for (command, said) in [("no-such-engine exec", "not found"), ("</dev/null", "standard input")]
+    {
+        spec.command = Some(command.into());
+        let reason = refused(&spec).await;
+        assert!(reason.contains(said), "{reason}");
+    }
+}
+
+#[tokio::test]
 async fn proxy_command_connects_or_shows_its_stderr() {
     let sshd = Sshd::start();
     let mut spec = sshd.spec();

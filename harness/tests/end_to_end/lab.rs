@@ -9,17 +9,22 @@ use nix::sched::{CloneFlags, setns};
 
 use crate::sandbox::{Finished, Sandbox, with_test_defaults};
 
-/// A lab with etcd installed, which is taken down when dropped.
+/// A lab that is taken down when dropped.
 pub(crate) struct DetachedLab<'a> {
     sandbox: &'a Sandbox,
     pub(crate) name: String,
 }
 
 impl<'a> DetachedLab<'a> {
-    /// Starts a lab whose name begins with `word`.
+    /// Starts a lab with etcd installed, whose name begins with `word`.
     pub(crate) fn new(sandbox: &'a Sandbox, word: &str, nodes: u8) -> Self {
+        Self::with_flags(sandbox, word, &format!("--nodes {nodes} --for etcd"))
+    }
+
+    /// Starts a lab with these flags of `lab up`.
+    pub(crate) fn with_flags(sandbox: &'a Sandbox, word: &str, flags: &str) -> Self {
         let lab = Self { sandbox, name: format!("{word}{}", std::process::id()) };
-        sandbox.run(&format!("lab up --nodes {nodes} --for etcd --name {}", lab.name)).exits(0);
+        sandbox.run(&format!("lab up {flags} --name {}", lab.name)).exits(0);
         lab
     }
 
@@ -33,6 +38,12 @@ impl<'a> DetachedLab<'a> {
 
     pub(crate) fn run(&self, words: &str) -> Finished {
         Finished::of(self.deposed(words).output().unwrap())
+    }
+
+    /// Runs a script on the controller, where `kubectl` or the engine's client leads to this lab.
+    pub(crate) fn shell(&self, script: &str) -> Finished {
+        let mut shell = self.sandbox.deposed(&format!("lab exec --name {} -- sh -ec", self.name));
+        Finished::of(shell.arg(script).output().unwrap())
     }
 
     /// A command that runs a script on a node.

@@ -19,6 +19,7 @@ mod claims;
 mod clocks;
 mod clusters;
 mod comparisons;
+mod containers;
 mod documentation;
 mod errors;
 mod faults;

@@ -31,7 +31,9 @@ enum File {
 /// Returns the kind of file for an example that begins with `key`, and the text that has to precede it there.
 fn place(guide: &str, key: &str) -> (File, &'static str) {
     match (guide, key) {
-        ("real-hosts.md", _) => (File::Cluster, ""),
+        ("real-hosts.md", _) | ("orchestrators.md", "orchestrator" | "nodes") => {
+            (File::Cluster, "")
+        }
         ("nightly.md", "issues") => (File::KnownIssues, ""),
         ("nightly.md", "faults" | "any-settings") => (
             File::KnownIssues,
@@ -92,7 +94,9 @@ fn complete(table: &mut Table, defaults: Table) {
 fn load_system(mut file: Table) -> anyhow::Result<()> {
     complete(&mut file, SYSTEM.parse()?);
     if !file.contains_key("service") && !file.contains_key("services") {
-        complete(&mut file, SERVICE.parse()?);
+        let without_start = SERVICE.replace("start = 'mystored'", "");
+        let service = if file.contains_key("containers") { &without_start } else { SERVICE };
+        complete(&mut file, service.parse()?);
     }
     match file.get("client") {
         Some(client) if client.get("kind").is_some() => drop(file.remove("supports")),

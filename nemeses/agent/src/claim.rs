@@ -117,6 +117,9 @@ struct Latest {
     /// Whether a request with an older token has been refused since this one was given out.
     #[serde(default)]
     has_met_predecessor: bool,
+    /// The node's time at which the token was given out.
+    #[serde(default)]
+    since: Option<SystemTime>,
 }
 
 impl Latest {
@@ -169,6 +172,17 @@ impl Latest {
 
 fn lock(state: &StateDir) -> Result<files::Lock> {
     files::lock(&state.volatile().join("claim.lock"))
+}
+
+/// Returns whether a command holds the node.
+pub(crate) fn is_live(state: &StateDir) -> bool {
+    let latest = files::read_json::<Latest>(&Latest::volatile_file(state));
+    latest.is_some_and(|latest| matches!(latest.live(), Ok(Some(_))))
+}
+
+/// Returns the node's time at which the latest run claimed it.
+pub(crate) fn run_began(state: &StateDir) -> Option<SystemTime> {
+    files::read_json::<Latest>(&Latest::file(state))?.since
 }
 
 fn kept_file(state: &StateDir) -> PathBuf {
@@ -298,8 +312,9 @@ impl Request for TakeClaim {
             None => SystemTime::UNIX_EPOCH.elapsed().map_or(1, |time| time.as_micros() as u64),
         };
         let expiry = Some(uptime()? + CLAIM_TIME);
+        let since = Some(SystemTime::now());
         let Self { claimant, run, .. } = self;
-        Latest { token, claimant, run, expiry, has_met_predecessor: false }.store(state)?;
+        Latest { token, claimant, run, expiry, has_met_predecessor: false, since }.store(state)?;
         if !rivals.kept.is_empty() || rivals.unreadable_until.is_some() {
             files::remove(&kept_file(state))?;
         }

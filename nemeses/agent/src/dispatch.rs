@@ -5,8 +5,8 @@ use serde_json::value::{RawValue, to_raw_value};
 use crate::request::{Listed, Request, RequestKind};
 use crate::session::Session;
 use crate::{
-    AgentError, EndSession, FaultRequest, Heal, ListFaults, Result, claim, command, deployment,
-    files, host, image, network, power_switch, store_build, watch,
+    AgentError, EndSession, FaultRequest, Heal, ListFaults, Result, brought_up, claim, command,
+    deployment, files, host, image, network, power_switch, relay, store_build, watch,
 };
 
 /// A function that decodes a request, carries it out with its input, and encodes the reply.
@@ -38,11 +38,13 @@ macro_rules! requests {
 requests! {
     Read:
         ListFaults,
+        brought_up::ListBroughtUp,
         claim::ReadClaim,
         deployment::CheckPrerequisites,
         deployment::FindOwnedData,
         deployment::InspectProcesses,
         deployment::ListLeftovers,
+        deployment::ListMemberProcesses,
         deployment::ListPreexistingLogs,
         deployment::ListProcesses,
         deployment::ListProcessesUsing,
@@ -60,6 +62,7 @@ requests! {
         network::ListInterfaces,
         network::ListListeners,
         network::ListRules,
+        network::Handshake,
         network::Ping,
         watch::AwaitChange,
         watch::FileQuery,
@@ -70,6 +73,8 @@ requests! {
         claim::TakeClaim,
         EndSession;
     Change:
+        brought_up::BroughtUp,
+        brought_up::ForgetBroughtUp,
         claim::KeepStore,
         command::AskClient,
         command::CloseClient,
@@ -93,6 +98,10 @@ requests! {
         image::PrepareImage,
         image::UnpackLayer,
         power_switch::ExchangeWithSwitch,
+        relay::Connect,
+        relay::Disconnect,
+        relay::Receive,
+        relay::Transmit,
         store_build::FindBuild,
         store_build::FindLayer,
         store_build::InstallBuild;

@@ -7,7 +7,7 @@ use crate::session::Session;
 use crate::watchdog::ensure_watchdog;
 use crate::{
     AgentError, FaultReply, FaultRequest, Journal, Lease, Observation, Record, Request, Result,
-    Spec, StateDir,
+    Spec, StateDir, SupervisorAction, Undo,
 };
 
 impl Request for FaultRequest {
@@ -24,10 +24,10 @@ impl Request for FaultRequest {
     /// Keeps no state in memory, so another agent can take over at any time.
     fn execute(self, session: &Session, _: Vec<u8>) -> Result<FaultReply> {
         use FaultReply::{Done, Failed, Observed};
-        let state = session.state();
+        let state = &session.state().current()?;
         let reply = match &self {
             Self::Renew { ttl_ms } => renew(state, Duration::from_millis(*ttl_ms)).map(|()| Done),
-            Self::Check { spec } => spec.plan(state).map(|_| Done),
+            Self::Check { spec } => plan(state, spec).map(|_| Done),
             Self::Apply { name, spec } => apply(state, name, spec).map(|()| Done),
             Self::Fire { name } => fire(state, name).map(|()| Done),
             Self::Reach(reach) => Ok(Observed(reach.observe())),
@@ -43,6 +43,34 @@ fn renew(state: &StateDir, ttl: Duration) -> Result<()> {
     let journal = Journal::lock(state)?;
     Lease::new(state).renew(ttl)?;
     ensure_watchdog(&journal)
+}
+
+/// Plans a fault, unless it would miss a member or hit its neighbours.
+fn plan(state: &StateDir, spec: &Spec) -> Result<Undo> {
+    let Some(container) = state.container() else { return spec.plan(state) };
+    let obstacle = match spec {
+        Spec::SystemClock(_) => "a container shares the system clock with its host",
+        Spec::PowerCut(_) | Spec::DiskFull(_) => {
+            "a container may share its file systems with others"
+        }
+        Spec::Damage(_) => "the files of a container are out of reach while it is down",
+        Spec::Supervisor(fault) if fault.action == SupervisorAction::Kill => {
+            "a container ends with its main process"
+        }
+        Spec::Cut(_) | Spec::Links(_) if !container.has_network() => {
+            "its container is not running, and so has no network"
+        }
+        Spec::Cut(_)
+        | Spec::Links(_)
+        | Spec::Supervisor(_)
+        | Spec::Stop(_)
+        | Spec::Kill(_)
+        | Spec::Timekeeper(_)
+        | Spec::Clock(_)
+        | Spec::Trace(_)
+        | Spec::UndoSteps(_) => return spec.plan(state),
+    };
+    Err(container.error("inject this fault on", obstacle))
 }
 
 fn apply(state: &StateDir, name: &str, spec: &Spec) -> Result<()> {
@@ -64,7 +92,7 @@ fn apply(state: &StateDir, name: &str, spec: &Spec) -> Result<()> {
     }
     // Never apply a fault without a watchdog to undo it.
     ensure_watchdog(&journal)?;
-    let record = Record { name: name.to_owned(), spec: spec.clone(), undo: spec.plan(state)? };
+    let record = Record { name: name.to_owned(), spec: spec.clone(), undo: plan(state, spec)? };
     journal.write(&record)?;
     let applied = spec.apply(&record.undo).and_then(|()| match spec.held() {
         true => Holder::new(state, name).start(),

@@ -5,21 +5,26 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::deployment::hold;
+use crate::member::Container;
 use crate::network::remove_stray_rules;
 use crate::session::Session;
 use crate::state_dir::own_program;
 use crate::sys::tool::Tool;
 use crate::sys::{files, process_tree};
-use crate::{Journal, Lease, Request, Result, Spec, StateDir, store_build};
+use crate::watchdog::has_watchdog;
+use crate::{Journal, Lease, Record, Request, Result, Spec, StateDir, store_build};
 
-/// Expires the lease and undoes everything in the journal.
+/// Expires the lease and undoes everything in the journal, and does the same for the members on a host.
 ///
 /// # Errors
 /// Returns the error of the first undo that failed. A running watchdog keeps retrying it.
 pub fn heal(state: &StateDir) -> Result<()> {
-    let journal = Journal::lock(state)?;
-    Lease::new(state).end()?;
-    journal.undo_all()
+    with_members(state, |state| {
+        let journal = Journal::lock(state)?;
+        Lease::new(state).end()?;
+        journal.undo_all()
+    })
 }
 
 /// Undoes the faults in the journal, the newest first.
@@ -41,25 +46,50 @@ impl Request for Heal {
     const TIME_LIMIT: Duration = Duration::from_secs(120);
 
     fn execute(self, session: &Session, _: Vec<u8>) -> Result<()> {
-        let state = session.state();
+        let state = &session.state().current()?;
         match self {
-            Self::Leftovers => {
+            Self::Leftovers if state.container().is_none() => {
                 let others = retire_other_versions(state);
                 heal(state).and(remove_stray_rules(&[])).and(others)?;
+                forget_former_members(state)?;
                 store_build::remove_unused()
             }
-            Self::Faults => {
-                let journal = Journal::lock(state)?;
-                let undone = journal.undo_where(|spec| {
-                    !matches!(spec, Spec::Timekeeper(_)) && standing_chain(spec).is_none()
-                });
-                let records = journal.records()?;
-                let kept = records.iter().filter_map(|record| standing_chain(&record.spec));
-                undone.and(remove_stray_rules(&Vec::from_iter(kept)))
-            }
-            Self::Everything => heal(state),
+            Self::Faults => with_members(state, undo_faults),
+            Self::Leftovers | Self::Everything => heal(state),
         }
     }
+}
+
+fn undo_faults(state: &StateDir) -> Result<()> {
+    let journal = Journal::lock(state)?;
+    let undone = journal
+        .undo_where(|spec| !matches!(spec, Spec::Timekeeper(_)) && standing_chain(spec).is_none());
+    // No reboot restores a member's rules, and its network may be the host's.
+    if state.container().is_some() {
+        return undone;
+    }
+    let records = journal.records()?;
+    let kept = records.iter().filter_map(|record| standing_chain(&record.spec));
+    undone.and(remove_stray_rules(&Vec::from_iter(kept)))
+}
+
+/// Heals a host and all members on it, or one member, and lets their containers run. Returns the first error.
+fn with_members(state: &StateDir, undo: fn(&StateDir) -> Result<()>) -> Result<()> {
+    let mut result = Ok(());
+    for state in [state.clone()].into_iter().chain(state.members()) {
+        result = result.and(undo(&state)).and(state.container().map_or(Ok(()), hold::release));
+    }
+    result
+}
+
+/// Deletes the state of the containers that are gone. They must have been healed.
+fn forget_former_members(host: &StateDir) -> Result<()> {
+    for state in host.members() {
+        if !state.container().is_some_and(Container::has_network) && !has_watchdog(&state)? {
+            files::remove_tree(state.volatile())?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the firewall chain of a standing delay.
@@ -91,7 +121,8 @@ fn retire_other_versions(state: &StateDir) -> Result<()> {
     Ok(())
 }
 
-/// Lists the names of the faults that may be active, the oldest first.
+/// Lists the names of the faults that may be active, the oldest first. A host adds those of its members, as in
+/// `kill-3 on pg-0`.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ListFaults;
 
@@ -99,10 +130,16 @@ impl Request for ListFaults {
     type Reply = Vec<String>;
 
     fn execute(self, session: &Session, _: Vec<u8>) -> Result<Vec<String>> {
-        Ok(Journal::lock(session.state())?
-            .records()?
-            .into_iter()
-            .map(|record| record.name)
-            .collect())
+        let own = session.state().current()?;
+        let mut names = Vec::new();
+        for state in [own.clone()].into_iter().chain(own.members()) {
+            for Record { name, .. } in Journal::lock(&state)?.records()? {
+                names.push(match state.container().filter(|_| state != own) {
+                    Some(container) => format!("{name} on {}", container.member.name),
+                    None => name,
+                });
+            }
+        }
+        Ok(names)
     }
 }

@@ -144,7 +144,8 @@ impl Request for MeasureDisks {
     type Reply = Vec<DiskSpace>;
 
     fn execute(self, _: &Session, _: Vec<u8>) -> Result<Vec<DiskSpace>> {
-        Ok(self.paths.iter().filter_map(|path| DiskSpace::at(path)).collect())
+        let measure = || Ok(self.paths.iter().filter_map(|path| DiskSpace::at(path)).collect());
+        Ok(crate::member::with_store_files(measure).unwrap_or_default())
     }
 }
 

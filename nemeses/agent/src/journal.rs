@@ -78,6 +78,10 @@ impl Journal {
 
     /// Undoes one fault, and removes its record if it is verifiably gone.
     pub(crate) fn undo(&self, record: &Record) -> Result<Observation> {
+        self.state.act(|| self.undo_here(record))
+    }
+
+    fn undo_here(&self, record: &Record) -> Result<Observation> {
         let holder = Holder::new(&self.state, &record.name);
         // Best effort: the undo does not depend on it.
         let _ = record.undo.release();

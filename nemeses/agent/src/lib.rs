@@ -19,6 +19,7 @@
 //! To add a fault, implement [`Primitive`] and add a line to `registry.rs`. To add a request,
 //! implement [`Request`] and add a line to `dispatch.rs`.
 
+pub mod brought_up;
 pub mod claim;
 pub mod client_watchdog;
 pub mod clock;
@@ -37,12 +38,14 @@ pub mod host;
 pub mod image;
 mod journal;
 mod lease;
+pub mod member;
 pub mod network;
 pub mod power_switch;
 mod primitive;
 mod process;
 pub mod protocol;
 mod registry;
+pub mod relay;
 mod request;
 mod serve;
 pub mod session;

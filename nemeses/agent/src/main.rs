@@ -1,4 +1,5 @@
 //! The agent executable. Its subcommands are internal: `serve`, `watchdog`, `hold NAME`, `forward`, `heal`,
+//! `guard`, `enter ...`,
 //! `service ...`, `client ...`, `client-watchdog PREFIX` and `image DIR ...`. Under the name `power-switch` it is the command of
 //! that name.
 
@@ -6,7 +7,8 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use deposed_agent::command::become_client;
-use deposed_agent::deployment::service_command;
+use deposed_agent::deployment::{run_guard, service_command};
+use deposed_agent::member::run_inside;
 use deposed_agent::{
     AgentError, Holder, StateDir, client_watchdog, heal, image, power_switch, run_watchdog, serve,
 };
@@ -16,7 +18,7 @@ fn main() -> ExitCode {
     let state = match args.first().map(String::as_str) {
         Some("--home") if args.len() > 2 => {
             let dirs: Vec<String> = args.drain(..3).skip(1).collect();
-            StateDir::new(&dirs[0], &dirs[1])
+            StateDir::inherit(&dirs[0], &dirs[1])
         }
         _ => StateDir::default(),
     };
@@ -30,6 +32,8 @@ fn main() -> ExitCode {
         ["watchdog"] => run_watchdog(&state),
         ["hold", name] => Holder::new(&state, name).run(),
         ["forward"] => deposed_agent::network::forward(&state),
+        ["guard"] => run_guard(&state),
+        ["enter", main, script] => return run_inside(main, script),
         ["heal"] => heal(&state),
         ["service", ref args @ ..] => service_command(&state, args),
         ["client", program, ref args @ ..] => Err(become_client(&state, program, args)),

@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use crate::member::Member;
 use crate::{AgentError, Process};
 
 /// The time between two [`Message::Heartbeat`]s.
@@ -20,6 +21,9 @@ pub struct Envelope {
     pub id: u64,
     /// The token of the sender's [claim](crate::claim), if it has one.
     pub token: Option<u64>,
+    /// The member that the request is for, unless it is for the host itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<Member>,
     /// The [name](crate::Listed::NAME) of the request's type.
     pub name: String,
     /// The request.

@@ -1,8 +1,9 @@
 //! The request loop on the agent's stdin and stdout.
 
+use std::collections::BTreeMap;
 use std::io::{self, BufRead, Write};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread;
 
 use serde_json::value::RawValue;
@@ -10,7 +11,7 @@ use serde_json::value::RawValue;
 use crate::dispatch::{self, Handler};
 use crate::protocol::{Envelope, HEARTBEAT_INTERVAL, Message, Rejection};
 use crate::session::Session;
-use crate::{AgentError, RequestKind, StateDir, claim};
+use crate::{AgentError, Heal, Listed, RequestKind, StateDir, claim};
 
 /// A request that has been read.
 struct Job {
@@ -18,6 +19,28 @@ struct Job {
     input: Vec<u8>,
     kind: RequestKind,
     handler: Handler,
+}
+
+/// A cell that is set when a request has been answered.
+type End = Arc<OnceLock<()>>;
+
+/// The end of the latest request about faults, for the host and for each member by its name. Members do not wait
+/// for each other, so a fault strikes them together, and a slow undo lets no other's lease run out.
+#[derive(Default)]
+struct FaultOrder(BTreeMap<Option<String>, End>);
+
+impl FaultOrder {
+    /// Returns the ends for which a request must wait, and its own.
+    fn append(&mut self, envelope: &Envelope) -> (Vec<End>, End) {
+        let own = End::default();
+        let member = envelope.member.as_ref().map(|member| member.name.clone());
+        let mut earlier = Vec::new();
+        if member.is_none() && envelope.name == Heal::NAME {
+            earlier.extend(self.0.values().cloned());
+        }
+        earlier.extend(self.0.insert(member, own.clone()));
+        (earlier, own)
+    }
 }
 
 /// Serves requests until end-of-file, each in a thread of its own. Those that are under way then
@@ -51,12 +74,16 @@ pub fn serve(
                 send(&Message::Heartbeat);
             }
         });
-        let (faults, fault_queue) = mpsc::channel();
-        scope.spawn(move || fault_queue.into_iter().for_each(answer));
+        let mut faults = FaultOrder::default();
         let mut accept_all = || {
             while let Some(job) = read_job(&mut requests)? {
                 if job.kind == RequestKind::Fault {
-                    let _ = faults.send(job);
+                    let (earlier, own) = faults.append(&job.envelope);
+                    scope.spawn(move || {
+                        earlier.iter().for_each(|end| *end.wait());
+                        answer(job);
+                        let _ = own.set(());
+                    });
                 } else {
                     scope.spawn(move || answer(job));
                 }
@@ -65,6 +92,7 @@ pub fn serve(
         };
         let accepted = accept_all();
         session.end_clients();
+        crate::relay::disconnect_all(&session);
         accepted
     });
     session.unregister();
@@ -93,5 +121,10 @@ fn carry_out(job: Job, session: &Session) -> Result<Box<RawValue>, Rejection> {
         session.register(envelope.token).map_err(Rejection::Failed)?;
     }
     claim::admit(session.state(), envelope.token, is_change)?;
-    handler(&envelope.body, session, input).map_err(Rejection::Failed)
+    let handle = || handler(&envelope.body, session, input);
+    let reply = match envelope.member {
+        Some(member) => session.state().open_member(member).and_then(|state| state.act(handle)),
+        None => handle(),
+    };
+    reply.map_err(Rejection::Failed)
 }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::ChildStdin;
 use std::sync::mpsc::Receiver;
@@ -29,6 +30,7 @@ pub struct Session {
     /// The token under which the session is registered. 0 stands for none.
     registered: Mutex<Option<u64>>,
     clients: Mutex<BTreeMap<String, Arc<Mutex<ClientPipes>>>>,
+    relayed: Mutex<BTreeMap<u64, Arc<TcpStream>>>,
 }
 
 /// The standard input of a client program, and the lines of its standard output.
@@ -49,7 +51,13 @@ impl Session {
     pub(crate) fn new(state: StateDir) -> Self {
         let pid = std::process::id();
         let process = Process::of(pid).unwrap_or(Process { pid, start_ticks: 0 });
-        Self { state, process, registered: Mutex::default(), clients: Mutex::default() }
+        Self {
+            state,
+            process,
+            registered: Mutex::default(),
+            clients: Mutex::default(),
+            relayed: Mutex::default(),
+        }
     }
 
     pub(crate) const fn state(&self) -> &StateDir {
@@ -100,6 +108,11 @@ impl Session {
     /// Returns the client programs that can be asked, by their markers.
     pub(crate) fn clients(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Mutex<ClientPipes>>>> {
         self.clients.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the connections of the relay, by their ids.
+    pub(crate) fn relayed(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<TcpStream>>> {
+        self.relayed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Kills the client programs, which nobody can ask any more.
@@ -174,6 +187,8 @@ fn tools_of(server: Process) -> Vec<Process> {
 fn end(state: &StateDir, directory: &Path) -> Result<()> {
     // With the journal's lock, the session is not in the middle of a fault.
     let _journal = state.lock_journal()?;
+    let _of_members =
+        state.members().iter().map(StateDir::lock_journal).collect::<Result<Vec<_>>>()?;
     let server = PidFile(directory.join("server"));
     let tools = server.process().map(tools_of).unwrap_or_default();
     server.kill()?;

@@ -63,10 +63,14 @@ pub fn run_watchdog(state: &StateDir) -> Result<()> {
 /// Starts a watchdog unless one is running.
 pub(crate) fn ensure_watchdog(journal: &Journal) -> Result<()> {
     let state = journal.state();
-    if try_lock(state)?.is_none() {
+    if has_watchdog(state)? {
         return Ok(());
     }
     state.spawn_agent(&["watchdog"]).map(drop)
+}
+
+pub(crate) fn has_watchdog(state: &StateDir) -> Result<bool> {
+    Ok(try_lock(state)?.is_none())
 }
 
 /// Takes the lock that a watchdog holds for its lifetime, if it is free.

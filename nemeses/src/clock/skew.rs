@@ -111,7 +111,10 @@ fn change_for(node: &TargetNode) -> Result<ClockChange> {
 fn sets_system_clock(node: &TargetNode, change: &ClockChange) -> bool {
     let is_beyond_kernel =
         matches!(change, ClockChange::Drift { rate_ppm } if rate_ppm.abs() > SYSTEM_DRIFT_MAX_PPM);
-    node.cx.own_clocks.contains(&node.name) && !is_beyond_kernel
+    // A container shares its host's clock with its neighbours.
+    node.cx.cluster.orchestrator().is_none()
+        && node.cx.own_clocks.contains(&node.name)
+        && !is_beyond_kernel
 }
 
 /// Checks without the agent that the system clock follows `change`, or is correct if it is `None`.

@@ -17,6 +17,10 @@ use crate::process::trace;
 /// The option with which `wipe` starts its node even if the others lack writes that it had.
 pub const WIPE_AT_ONCE: &str = damage::WIPE_OPTIONS[0].0;
 
+/// The reason why a container has no faults of its file system or of its files at rest.
+pub(crate) const FOREIGN_VOLUME: &str =
+    "deposed does not change a volume that belongs to an orchestrator";
+
 pub(crate) fn kinds() -> Vec<Kind> {
     let mut wipe = Kind::new("wipe", "delete the data of a minority of nodes", damage::wipe);
     wipe.targets.retain(|(target, _)| !matches!(*target, "majority" | "all"));
@@ -26,6 +30,7 @@ pub(crate) fn kinds() -> Vec<Kind> {
         })
         .causing(Disk::LosesUnsynced)
         .on_any_nodes()
+        .not_in_containers(FOREIGN_VOLUME)
         .taking_trigger(),
         Kind::new(
             "partial-power-loss",
@@ -34,6 +39,7 @@ pub(crate) fn kinds() -> Vec<Kind> {
         )
         .causing(Disk::LosesUnsynced)
         .on_any_nodes()
+        .not_in_containers(FOREIGN_VOLUME)
         .taking_trigger(),
         Kind::new("torn-write", "kill the store in the middle of a write", trace::torn_write)
             .causing(Disk::LosesUnsynced)
@@ -43,6 +49,7 @@ pub(crate) fn kinds() -> Vec<Kind> {
             .causing(Disk::Failing)
             .only_at(&trace::calls_that_can_fail()),
         Kind::new("disk-full", "fill the store's file system", |args| adapt(full::DiskFull, args))
+            .not_in_containers(FOREIGN_VOLUME)
             .causing(Disk::Failing),
         Kind::new("disk-error", "fail the store's reads, writes or fsyncs with EIO", io::errors)
             .with_options(&io::OPERATIONS)
@@ -54,8 +61,11 @@ pub(crate) fn kinds() -> Vec<Kind> {
             .tracing(),
         Kind::new("corrupt", "flip a bit in a data file, or truncate one", damage::corrupt)
             .with_options(&damage::OPTIONS)
+            .not_in_containers(FOREIGN_VOLUME)
             .causing(Disk::Corrupted),
-        wipe.with_options(&damage::WIPE_OPTIONS).causing(Disk::Wiped),
+        wipe.with_options(&damage::WIPE_OPTIONS)
+            .not_in_containers(FOREIGN_VOLUME)
+            .causing(Disk::Wiped),
     ];
     kinds.map(Kind::destructive).into()
 }

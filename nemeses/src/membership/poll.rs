@@ -73,6 +73,11 @@ impl MemberList {
         let command = Command::new(&membership.scripts[asked].list).idempotent();
         let text = run(cx, membership, asked, "list", command).await?;
         let mut list = Self::parse(text, cx.cluster.nodes());
+        let names = deposed_core::MemberNames::of(&cx.cluster);
+        let words = list.text.split(|c: char| !c.is_alphanumeric() && !"-_.".contains(c));
+        list.members.extend(words.filter_map(|word| names.find(word)));
+        list.members.sort();
+        list.members.dedup();
         list.members.retain(|node| membership.scripts.contains_key(node));
         let lists_itself = list.members.iter().any(|node| node == asked);
         ensure!(lists_itself, "{asked} does not list itself in `{}`", excerpt(&list.text, 200));

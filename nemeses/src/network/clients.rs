@@ -1,29 +1,32 @@
 //! The faults between the clients and some nodes: `client-partition`, `late-requests` and `lost-replies`.
 //!
 //! The nodes act on the packets between the controller, on which the clients run, and the store's ports. So
-//! these faults work with any client. Each is proven if it has affected such a packet.
+//! these faults work with any client. Each is proven if it has affected such a packet. The clients of containers come
+//! from the hosts instead.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use deposed_agent::network::ListInterfaces;
 use deposed_agent::{ConnectionShare, LinkEffect, Spec, SshExemption};
 use deposed_core::{
     Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks, Node,
-    Steps, Target,
+    Orchestrator, Steps, Target,
 };
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 
 use super::links;
 use super::topology::Topology;
-use crate::Result;
 use crate::agents::Agents;
 use crate::evidence::{ensure, eventually, on_nodes};
 use crate::kind::{Built, FaultArgs};
+use crate::kubernetes::{Pod, is_kubernetes};
 use crate::syntax::{Keyword, option_index};
 use crate::target::among;
+use crate::{Result, members};
 
 /// The options of `client-partition`, in the order of [`SHARES`].
 pub(super) const PARTITION_OPTIONS: [Keyword; 2] = [
@@ -95,6 +98,48 @@ impl ClientLinks {
         Ok((addresses, SshExemption::ToSshd { from: ssh.ip(), port: ssh.port() }))
     }
 
+    /// Returns the addresses from which clients reach containers: all that the hosts have.
+    async fn host_addresses(
+        &self,
+        cx: &FaultContext,
+        hosts: &FaultContext,
+    ) -> Result<BTreeSet<IpAddr>> {
+        let connections =
+            self.topology.services.connections(cx, &self.topology.store_traffic).await?;
+        if let Some(reason) = connections.iter().find_map(|one| one.masquerade(Duration::ZERO)) {
+            return Err(FaultError::NoTarget(format!("{reason}, so it looks like a client")));
+        }
+        let mut addresses = BTreeSet::new();
+        for host in hosts.cluster.remotes() {
+            for interface in host.ask(ListInterfaces).await? {
+                addresses.extend(interface.global_addresses());
+            }
+        }
+        addresses.retain(|ip| ip.is_ipv4() || self.topology.has_ipv6());
+        Ok(addresses)
+    }
+
+    /// Leaves out the ports on which the fault would fail a probe, since the kubelet has the clients' address.
+    async fn spare_probes(
+        &mut self,
+        cx: &FaultContext,
+        orchestrator: &dyn Orchestrator,
+    ) -> Result<()> {
+        let methods = ["tcpSocket", "httpGet", "grpc"];
+        // The other faults let handshakes pass.
+        let methods =
+            if self.fault == ClientFault::Partition { &methods[..] } else { &methods[1..] };
+        let ports = &mut self.topology.store_traffic.0;
+        for member in cx.node_names() {
+            *ports = &*ports - &Pod::of(orchestrator, &member).await?.probed_ports(methods);
+        }
+        if ports.is_empty() {
+            let reason = "the kubelet probes the store's port, and its packets cannot be told from the clients'";
+            return Err(FaultError::Unsupported(reason.into()));
+        }
+        Ok(())
+    }
+
     async fn count_affected(
         &self,
         cx: &FaultContext,
@@ -127,6 +172,11 @@ impl ClientLinks {
     }
 }
 
+/// Returns whether an address is one of the controller's.
+pub(super) fn is_own_address(address: IpAddr) -> bool {
+    own_address_towards(address) == Some(address)
+}
+
 /// Asks the routing table for the controller's address on the way to another. It sends nothing.
 fn own_address_towards(address: IpAddr) -> Option<IpAddr> {
     let any: IpAddr =
@@ -139,12 +189,7 @@ fn own_address_towards(address: IpAddr) -> Option<IpAddr> {
 #[async_trait]
 impl Nemesis for ClientLinks {
     fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice> {
-        let target = self.target.clone().unwrap_or_else(|| Target::draw(view, rng));
-        let nodes = target.select(view, rng);
-        if nodes.is_empty() {
-            return Err(FaultError::NoTarget(format!("no available node matches `{target}`")));
-        }
-        Ok(Choice { nodes, parameters: json!({}) })
+        members::choose_nodes(self.target.as_ref(), view, rng)
     }
 
     /// The agent journals the undo of what it applies.
@@ -153,10 +198,18 @@ impl Nemesis for ClientLinks {
     }
 
     async fn inject(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<()> {
-        let this = &*self;
+        let mut from_hosts = None;
+        if let Ok(hosts) = members::on_hosts(cx) {
+            self.topology.refresh_addresses(cx, &choice.nodes).await?;
+            from_hosts = Some(self.host_addresses(cx, &hosts).await?);
+        }
+        let (this, from_hosts) = (&*self, &from_hosts);
         let apply = |node| async move {
             let remote = cx.remote(node)?;
-            let (addresses, ssh) = this.controller_for(remote.node())?;
+            let (addresses, ssh) = match from_hosts {
+                Some(addresses) => (addresses.clone(), None),
+                None => this.controller_for(remote.node()).map(|(own, ssh)| (own, Some(ssh)))?,
+            };
             let effect = match this.fault {
                 ClientFault::Partition => {
                     this.share.map_or(LinkEffect::Drop, LinkEffect::DropConnections)
@@ -166,7 +219,7 @@ impl Nemesis for ClientLinks {
             };
             let peers = [(CLIENTS.into(), addresses)].into();
             let mut entry = links::entry_for_addresses(name, peers, effect, &this.topology);
-            entry.exemptions.insert(ssh);
+            entry.exemptions.extend(ssh);
             // The address may be that of a gateway, through which the node has other business.
             entry.all_traffic = false;
             this.agents.on(remote).await?.apply(name, Spec::Links(entry)).await
@@ -201,10 +254,25 @@ impl NemesisHooks for ClientLinks {
             ));
         }
         self.topology = Topology::survey(cx).await?;
-        cx.cluster.nodes().try_for_each(|node| self.controller_for(node).map(drop))
+        cx.cluster.nodes().try_for_each(|node| match members::placement(cx, &node.name) {
+            Some(placement) if placement.uses_host_network => {
+                Err(FaultError::Unsupported(format!(
+                    "{} is in its host's network, so its packets cannot be told from the clients'",
+                    node.name
+                )))
+            }
+            Some(_) => Ok(()),
+            None => self.controller_for(node).map(drop),
+        })
     }
 
     async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {
-        self.topology.discover_store_ports(cx).await
+        self.topology.discover_store_ports(cx).await?;
+        match cx.cluster.orchestrator() {
+            Some(orchestrator) if is_kubernetes(&**orchestrator) => {
+                self.spare_probes(cx, &**orchestrator).await
+            }
+            _ => Ok(()),
+        }
     }
 }

@@ -8,7 +8,7 @@ use deposed_core::Remote;
 
 use crate::Result;
 
-/// Returns an entry for each source address that an injection blocks, with the number of packets blocked on the
+/// Returns an entry for each address that an injection blocks, with the number of packets blocked on the
 /// store's ports and in its protocols. The result is empty if the rules are absent.
 pub(super) async fn blocked_packets(
     remote: &dyn Remote,
@@ -30,7 +30,7 @@ fn parse_counters(rules: &str) -> BTreeMap<IpAddr, u64> {
             rule.split_whitespace().skip_while(|word| !names.contains(word)).nth(1)
         };
         let Some(source) =
-            after(&["-s"]).and_then(|network| network.split('/').next()?.parse().ok())
+            after(&["-s", "-d"]).and_then(|network| network.split('/').next()?.parse().ok())
         else {
             continue;
         };

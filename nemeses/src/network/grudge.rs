@@ -29,7 +29,7 @@ impl Grudge {
     }
 
     /// Cuts all links between two groups, in both directions.
-    fn cut(&mut self, a: &[String], b: &[String]) {
+    pub(super) fn cut(&mut self, a: &[String], b: &[String]) {
         self.block(a, b);
         self.block(b, a);
     }

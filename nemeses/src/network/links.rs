@@ -67,6 +67,9 @@ pub(super) async fn remove(
     node: &str,
     injection: &str,
 ) -> Result<LinkStatus> {
-    let observation = agents.on(cx.remote(node)?).await?.undo(injection).await?;
-    Ok(LinkStatus::deserialize(observation.figures)?)
+    match agents.on(cx.remote(node)?).await?.undo(injection).await {
+        // The rules of a container have gone with its network.
+        Err(_) if crate::members::address(cx, node).is_err() => Ok(LinkStatus::default()),
+        undone => Ok(LinkStatus::deserialize(undone?.figures)?),
+    }
 }

@@ -3,10 +3,13 @@
 mod clients;
 pub(crate) mod firewall;
 mod grudge;
+pub(crate) mod isolation;
+pub(crate) mod latency;
 mod links;
 mod packets;
 mod partition;
 mod regions;
+mod services;
 mod storm;
 mod topology;
 mod traffic;

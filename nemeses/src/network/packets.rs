@@ -219,7 +219,7 @@ async fn check_delay(cx: &FaultContext, node: &str, fault: &Degradation) -> Resu
         (1.2 + 2.0 * (fault.shape.delay_ms + fault.shape.jitter_ms) / 1e3).min(6.0),
     );
     let links = fault.links.iter().filter(|(from, _)| from == node);
-    let addresses = links.map(|(_, to)| Ok(cx.remote(to)?.node().addr)).collect::<Result<_>>()?;
+    let addresses = links.map(|(_, to)| crate::members::address(cx, to)).collect::<Result<_>>()?;
     let ping =
         Ping { addresses, requests: 8, replies: 8, interval: Duration::from_millis(20), within };
     // Jitter and reordering lower the mean.

@@ -5,14 +5,15 @@
 //! disproven if a connection of the store received data across it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use deposed_agent::network::Ping;
 use deposed_agent::{BlockAction, Cut, LinkEffect, LinkFault, Spec};
 use deposed_core::{
-    Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks, Steps,
-    majority,
+    Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks,
+    ServicePort, Steps, majority,
 };
 use deposed_history::Disturbance;
 use rand_chacha::ChaCha8Rng;
@@ -22,18 +23,19 @@ use serde_json::{Value, json};
 use super::firewall::blocked_packets;
 use super::grudge::{Grudge, Partition, Shape};
 use super::links;
+use super::services::ServiceConnection;
 use super::topology::{Topology, connections_on};
 use super::traffic::Traffic;
-use crate::Result;
 use crate::agents::Agents;
 use crate::evidence::{ensure, eventually, on_nodes};
 use crate::kind::{Built, FaultArgs};
 use crate::shared::ObstructedLinks;
+use crate::{Result, members};
 
 /// The time that the store gets to send something across a new cut.
-const TRAFFIC_WAIT: Duration = Duration::from_secs(1);
+pub(super) const TRAFFIC_WAIT: Duration = Duration::from_secs(1);
 /// The time in which packets that had already passed the firewall may still reach their socket.
-const IN_FLIGHT: Duration = Duration::from_millis(250);
+pub(super) const IN_FLIGHT: Duration = Duration::from_millis(250);
 
 /// The treatment of packets on a cut link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,6 +61,8 @@ pub(super) fn build(mode: Mode, args: &FaultArgs<'_>) -> Built {
         topology: Topology::default(),
         pingable: BTreeMap::new(),
         applied_at: Instant::now(),
+        translated: BTreeMap::new(),
+        masquerading: None,
         leak: None,
     }))
 }
@@ -75,6 +79,10 @@ struct Partitioner {
     /// The peers that each node could ping before any fault.
     pingable: BTreeMap<String, Vec<String>>,
     applied_at: Instant,
+    /// The [connections](Cut::connections) through a Service across the current cut, by receiver and sender.
+    translated: BTreeMap<(String, String), BTreeSet<(SocketAddr, u16)>>,
+    /// A Service through which the members could get past any cut.
+    masquerading: Option<SocketAddr>,
     /// Traffic that crossed the current cut. It is remembered because its connection may close.
     leak: Option<String>,
 }
@@ -103,7 +111,20 @@ impl Partitioner {
         };
         let LinkFault { chain, exemptions, peers, roaming, ports, all_traffic, .. } = entry;
         let sources = peers.into_values().flatten().collect();
-        Spec::Cut(Cut { chain, exemptions, sources, roaming, action, ports, all_traffic })
+        let own = self.translated.iter().filter(|(link, _)| link.0 == receiver);
+        let connections = own.flat_map(|(_, connections)| connections).copied().collect();
+        let networks = BTreeSet::new();
+        Spec::Cut(Cut {
+            chain,
+            exemptions,
+            sources,
+            connections,
+            networks,
+            roaming,
+            action,
+            ports,
+            all_traffic,
+        })
     }
 
     /// Returns the number of the store's packets that a receiver has blocked, for each sender that it blocks.
@@ -120,10 +141,16 @@ impl Partitioner {
         let counters =
             blocked_packets(&**cx.remote(receiver)?, name, self.topology.has_ipv6()).await?;
         let mut by_sender = BTreeMap::new();
-        for sender in cx.cluster.nodes().filter(|sender| counters.contains_key(&sender.addr)) {
-            let addresses = self.topology.addresses(&sender.name);
+        let mut senders = cx.node_names();
+        senders.retain(|sender| {
+            members::address(cx, sender).is_ok_and(|ip| counters.contains_key(&ip))
+        });
+        for sender in senders {
+            let mut addresses = self.topology.addresses(&sender);
+            let translated = self.translated.get(&(receiver.to_owned(), sender.clone()));
+            addresses.extend(translated.into_iter().flatten().map(|(service, _)| service.ip()));
             let packets = addresses.iter().filter_map(|ip| counters.get(ip)).sum();
-            by_sender.insert(sender.name.to_string(), packets);
+            by_sender.insert(sender, packets);
         }
         Ok(by_sender)
     }
@@ -159,31 +186,71 @@ impl Partitioner {
         Ok((total, figures))
     }
 
-    /// Looks for a connection of the store that has received data across the cut.
-    async fn find_leak(
-        &self,
+    /// Notes the connections through a Service that the cut must block one by one. Returns a connection that
+    /// it cannot block, if there is one.
+    async fn survey_services(
+        &mut self,
         cx: &FaultContext,
-        nodes: &[String],
         grudge: &Grudge,
     ) -> Result<Option<String>> {
-        let window = self.applied_at.elapsed().saturating_sub(IN_FLIGHT);
-        let connections = connections_on(cx, nodes, self.traffic()).await?;
-        Ok(grudge.links().find_map(|link @ (receiver, sender)| {
-            let ends = connections.get(receiver)?.iter();
-            let mut active = ends.filter(|end| end.last_received.is_some_and(|age| age < window));
-            let end = active.find(|end| self.topology.leads_to(&connections, link, end))?;
-            Some(format!(
-                "{receiver} still receives the store's traffic from {sender} (as {})",
-                end.peer
-            ))
-        }))
+        let mut leak = self.masquerading.map(|service| {
+            format!("the Service {service} masquerades the members, so use host-partition")
+        });
+        for connection in
+            self.topology.services.connections(cx, &self.topology.store_traffic).await?
+        {
+            let ServiceConnection { client, end, server } = &connection;
+            match server {
+                None if grudge.links().any(|link| link.0 == client || link.1 == client) => {
+                    leak = leak.or(connection.masquerade(self.applied_at.elapsed()));
+                }
+                Some((server, port)) if grudge.drops(client, server) && self.cuts_port(*port) => {
+                    // Unless the server drops its requests too, the client simply connects again.
+                    if self.mode == Mode::Delay || !grudge.drops(server, client) {
+                        leak = Some(format!(
+                            "{client} still hears {server} through the Service {}",
+                            end.peer
+                        ));
+                    }
+                    let link = (client.clone(), server.clone());
+                    self.translated.entry(link).or_default().insert((end.peer, end.local.port()));
+                }
+                _ => {}
+            }
+        }
+        Ok(leak)
+    }
+
+    fn cuts_port(&self, port: u16) -> bool {
+        self.only.as_ref().is_none_or(|only| only.0.contains(&ServicePort::Tcp(port)))
     }
 }
 
+/// Looks for a connection of the store that has received data across a cut since that was applied.
+pub(super) async fn find_leak(
+    cx: &FaultContext,
+    topology: &Topology,
+    traffic: &Traffic,
+    nodes: &[String],
+    grudge: &Grudge,
+    applied_at: Instant,
+) -> Result<Option<String>> {
+    let window = applied_at.elapsed().saturating_sub(IN_FLIGHT);
+    let connections = connections_on(cx, nodes, traffic).await?;
+    Ok(grudge.links().find_map(|link @ (receiver, sender)| {
+        let ends = connections.get(receiver)?.iter();
+        let mut active = ends.filter(|end| end.last_received.is_some_and(|age| age < window));
+        let end = active.find(|end| topology.leads_to(&connections, link, end))?;
+        Some(format!(
+            "{receiver} still receives the store's traffic from {sender} (as {})",
+            end.peer
+        ))
+    }))
+}
+
 /// Returns those of `peers` that answer a ping from `node`.
-async fn ping(cx: &FaultContext, node: &str, peers: &[String]) -> Result<Vec<String>> {
-    let addresses =
-        peers.iter().map(|peer| Ok(cx.remote(peer)?.node().addr)).collect::<Result<_>>()?;
+pub(super) async fn ping(cx: &FaultContext, node: &str, peers: &[String]) -> Result<Vec<String>> {
+    let addresses = peers.iter().map(|peer| members::address(cx, peer)).collect::<Result<_>>()?;
     let interval = Duration::from_millis(200);
     let ping = Ping { addresses, requests: 10, replies: 1, interval, within: 10 * interval };
     let round_trips = cx.remote(node)?.ask(ping).await?;
@@ -226,13 +293,15 @@ impl Nemesis for Partitioner {
             .map_err(|error| FaultError::NoTarget(format!("malformed partition: {error}")))?
             .grudge;
         self.topology.refresh_addresses(cx, &choice.nodes).await?;
+        (self.applied_at, self.translated) = (Instant::now(), BTreeMap::new());
+        self.leak = self.survey_services(cx, grudge).await?;
         self.obstructed.add(name, grudge.links());
         let this = &*self;
         on_nodes(&grudge.receivers(), |node| async move {
             this.agents.on(cx.remote(node)?).await?.apply(name, this.spec(name, node, grudge)).await
         })
         .await?;
-        (self.applied_at, self.leak) = (Instant::now(), None);
+        self.applied_at = Instant::now();
         Ok(())
     }
 
@@ -242,7 +311,16 @@ impl Nemesis for Partitioner {
         let wait = TRAFFIC_WAIT.saturating_sub(self.applied_at.elapsed());
         let blocked = eventually(wait, || self.count_blocked(cx, &grudge, name)).await;
         if self.leak.is_none() {
-            self.leak = self.find_leak(cx, &choice.nodes, &grudge).await?;
+            let direct = find_leak(
+                cx,
+                &self.topology,
+                self.traffic(),
+                &choice.nodes,
+                &grudge,
+                self.applied_at,
+            )
+            .await?;
+            self.leak = direct.or(self.survey_services(cx, &grudge).await?);
         }
         let (total, figures) = match (blocked, self.leak.clone()) {
             (_, Some(reason)) | (Err(FaultError::Contradicted(reason)), None) => {
@@ -272,18 +350,22 @@ impl Nemesis for Partitioner {
         let delivered = on_nodes(&choice.nodes, |node| async move {
             let kept = links::remove(&this.agents, cx, node, name).await?.links;
             ensure!(
-                blocked_packets(&**cx.remote(node)?, name, this.topology.has_ipv6())
-                    .await?
-                    .is_empty(),
+                members::address(cx, node).is_err()
+                    || blocked_packets(&**cx.remote(node)?, name, this.topology.has_ipv6())
+                        .await?
+                        .is_empty(),
                 "the firewall rules are still present"
             );
             Ok(kept.values().map(|counts| counts.passed).sum::<u64>())
         });
         let delivered: u64 = delivered.await?.values().sum();
         self.obstructed.remove(name);
-        let pinged = on_nodes(&choice.nodes, |node| async move {
+        let mut present = choice.nodes.clone();
+        present.retain(|node| members::address(cx, node).is_ok());
+        let present = &present;
+        let pinged = on_nodes(present, |node| async move {
             let mut peers = this.pingable.get(node).cloned().unwrap_or_default();
-            peers.retain(|peer| peer != node && choice.nodes.contains(peer));
+            peers.retain(|peer| peer != node && present.contains(peer));
             peers.retain(|peer| !this.obstructed.separate(node, peer));
             let answered = ping(cx, node, &peers).await?;
             for peer in &peers {
@@ -319,6 +401,7 @@ impl NemesisHooks for Partitioner {
             )));
         }
         let nodes = cx.node_names();
+        self.masquerading = self.topology.services.find_masquerading(cx).await?;
         self.pingable = on_nodes(&nodes, |node| ping(cx, node, &nodes)).await?;
         Ok(())
     }

@@ -77,7 +77,7 @@ impl StandingDelays {
     /// Fails if a ping from a node gets to another region too quickly, or is not seen to get there at all.
     async fn measure(&self, cx: &FaultContext, node: &str) -> Result<()> {
         for (peers, round_trip) in self.other_regions(node) {
-            let addresses = peers.iter().map(|peer| Ok(cx.remote(peer)?.node().addr));
+            let addresses = peers.iter().map(|peer| crate::members::address(cx, peer));
             let ping = Ping {
                 addresses: addresses.collect::<Result<_>>()?,
                 requests: 3,

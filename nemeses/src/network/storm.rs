@@ -50,9 +50,14 @@ pub(super) fn build(args: &FaultArgs<'_>) -> Built {
     }
     let replicas = args.nodes.iter().filter(|node| args.system.is_replica(node)).count();
     let tolerated = args.shared.guarantees.tolerates_crashes;
+    let mut rules = StormRule::parse_option(args.option())?;
+    // An orchestrator waits ever longer before it starts a container again.
+    if args.system.info().containers.is_some() {
+        rules.remove(&StormRule::Restart);
+    }
     Ok(Box::new(Storms {
         restarted_max: if tolerated.is_all() { usize::MAX } else { tolerated.among(replicas) },
-        rules: StormRule::parse_option(args.option())?,
+        rules,
         target: among(args.spec.target.as_ref().unwrap_or(&Target::All), &args.node_names())?,
         failover_time: args.system.info().failover_time.unwrap_or(DEFAULT_FAILOVER_TIME),
         agents: args.shared.agents.clone(),
@@ -290,7 +295,9 @@ impl Nemesis for Storms {
         let apply = |node| async move {
             let remote = cx.remote(node)?;
             let effect = LinkEffect::Storm(this.part_of(episode, cx, remote.node()).into());
-            let peers = all.iter().filter(|peer| *peer != node);
+            let peers = all
+                .iter()
+                .filter(|peer| *peer != node && !this.topology.addresses(peer).is_empty());
             let entry = links::entry(name, node, peers, effect, &this.topology);
             this.agents.on(remote).await?.apply(name, Spec::Links(entry)).await
         };

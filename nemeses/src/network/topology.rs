@@ -11,9 +11,10 @@ use deposed_agent::network::{
 use deposed_agent::{Mac, Roaming, SshExemption};
 use deposed_core::{FaultContext, FaultError, ServicePort};
 
+use super::services::Services;
 use super::traffic::Traffic;
-use crate::Result;
 use crate::evidence::on_nodes;
+use crate::{Result, members};
 
 /// The limit on undeclared ports, each of which costs two firewall rules per peer address.
 const MAX_DISCOVERED_PORTS: usize = 8;
@@ -53,6 +54,8 @@ pub(super) struct Topology {
     pub(super) hosts: BTreeMap<String, Host>,
     /// The ports and IP protocols that identify the store's traffic.
     pub(super) store_traffic: Traffic,
+    /// The Services through which members may reach each other.
+    pub(super) services: Services,
     /// Every address that a node has been seen with, other than the one that identifies it.
     secondary_addresses: BTreeSet<IpAddr>,
 }
@@ -75,10 +78,10 @@ impl Topology {
         for node in cx.cluster.nodes() {
             let name = &node.name;
             let host = &topology.hosts[&*node.name];
-            let problem = if !topology.addresses(name).contains(&node.addr) {
+            let address = members::address(cx, name)?;
+            let problem = if !topology.addresses(name).contains(&address) {
                 format!(
-                    "{} does not identify {name}; give each node a unique address other than loopback",
-                    node.addr
+                    "{address} does not identify {name}; give each node a unique address other than loopback"
                 )
             } else if !host.firewall.filters_ipv4 {
                 format!("{name}: iptables does not work; install iptables")
@@ -92,15 +95,28 @@ impl Topology {
         Ok(topology)
     }
 
-    /// Re-reads the addresses of `nodes`, since a virtual IP may have moved.
+    /// Re-reads the addresses of `nodes`, since a virtual IP may have moved. Fails with
+    /// [`FaultError::NoTarget`] if one is a container without a network.
     pub(super) async fn refresh_addresses(
         &mut self,
         cx: &FaultContext,
         nodes: &[String],
     ) -> Result<()> {
-        let list = |node| async move { Ok(cx.remote(node)?.ask(ListInterfaces).await?) };
-        for (node, interfaces) in on_nodes(nodes, list).await? {
-            let own = cx.remote(&node)?.node().addr;
+        // The former address of a container may be anybody's by now.
+        if cx.cluster.orchestrator().is_some() {
+            self.secondary_addresses.clear();
+            for (node, host) in &mut self.hosts {
+                host.addresses = members::placement(cx, node)
+                    .into_iter()
+                    .flat_map(|own| own.addresses)
+                    .collect();
+            }
+        }
+        let list = |node| async move {
+            let own = members::address(cx, node)?;
+            Ok((own, cx.remote(node)?.ask(ListInterfaces).await?))
+        };
+        for (node, (own, interfaces)) in on_nodes(nodes, list).await? {
             let host = self.hosts.entry(node).or_default();
             host.set_interfaces(&interfaces);
             self.secondary_addresses.extend(host.addresses.iter().filter(|ip| **ip != own));
@@ -134,6 +150,7 @@ impl Topology {
         let services = cx.cluster.nodes().flat_map(|node| cx.system.services(node));
         let declared = services.flat_map(|service| service.ports);
         self.store_traffic = Traffic(declared.chain(ports).chain(protocols).collect());
+        self.services = Services::find(cx).await?;
         Ok(())
     }
 

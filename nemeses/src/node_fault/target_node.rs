@@ -139,10 +139,10 @@ impl TargetNode {
         Steps::for_each(self.service_ids(), action)
     }
 
-    /// Returns the steps that keep systemd from restarting the services, if any is a unit.
+    /// Returns the steps that keep systemd or an orchestrator from restarting the services, if either would.
     pub(crate) fn suppress_restart_steps(&self) -> Option<Steps> {
-        let has_unit = self.services.iter().any(|target| target.service.unit.is_some());
-        has_unit.then(|| self.steps(&ServiceAction::SuppressRestart))
+        let has_manager = self.services.iter().any(|target| target.service.is_attached());
+        has_manager.then(|| self.steps(&ServiceAction::SuppressRestart))
     }
 
     /// Starts the services. One that does not start is a finding for the executor to record, and no error.

@@ -20,7 +20,15 @@ const ACTIONS: [SupervisorAction; 2] = [SupervisorAction::Kill, SupervisorAction
 pub(super) fn build(args: &FaultArgs<'_>) -> Built {
     let option = args.option();
     let index = option.map(|word| option_index(word, &OPTIONS)).transpose()?;
-    adapt(Supervisor(index.map(|index| ACTIONS[index])), args)
+    let mut action = index.map(|index| ACTIONS[index]);
+    if args.system.info().containers.is_some()
+        && *action.get_or_insert(SupervisorAction::Stop) == SupervisorAction::Kill
+    {
+        return Err(
+            "a container ends with its main process; use `kill` or `supervisor:stop`".into()
+        );
+    }
+    adapt(Supervisor(action), args)
 }
 
 struct Supervisor(Option<SupervisorAction>);

@@ -4,10 +4,13 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use deposed_core::{FaultContext, FaultError, FaultSpec, Node};
+use futures_util::future::join_all;
+use tokio::time::sleep;
 
 use super::fault::Fault;
 use super::locks::TargetLocks;
 use super::operator::Operator;
+use super::restart::LOCK_POLL_INTERVAL;
 use super::timing::Timing;
 use crate::Result;
 use crate::kind::{FaultArgs, NemesisKind};
@@ -97,6 +100,33 @@ impl Coordinator {
             }
         }
         None
+    }
+
+    /// Waits until the orchestrator has started all containers, if no fault is active and until one is. A store
+    /// may need any of its members to recover, so its time begins only then.
+    pub(super) async fn await_orchestrator(&self) {
+        let period = self.locks.quiet_period();
+        if period.is_none() || self.cx.cluster.orchestrator().is_none() {
+            return;
+        }
+        let mut waits = Vec::new();
+        for remote in self.cx.cluster.remotes() {
+            if !self.locks.is_given_up(&remote.node().name) {
+                for service in self.cx.system.services(remote.node()) {
+                    waits.push(async move { service.await_orchestrator(&**remote).await });
+                }
+            }
+        }
+        let disturbed = async {
+            while self.locks.quiet_period() == period {
+                sleep(LOCK_POLL_INTERVAL).await;
+            }
+        };
+        // The wait that follows finds a member that is still down.
+        tokio::select! {
+            _ = join_all(waits) => {}
+            () = disturbed => {}
+        }
     }
 
     /// Returns the first of some nodes on which a service has exited.

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use super::coordinator::Coordinator;
 use super::fault::Fault;
+use super::replacement::StruckContainers;
 use super::restart::{Restart, restart};
 use crate::Result;
 use crate::evidence::on_nodes;
@@ -42,6 +43,7 @@ pub(super) struct Driver<'a> {
     pub(super) place: Option<Place>,
     /// The replicas that are without their data once it has struck, if it takes any.
     pub(super) losses: Option<Losses>,
+    pub(super) struck: StruckContainers,
     history_closed: bool,
     /// The latest evidence for the current injection.
     pub(super) evidence: Option<Evidence>,
@@ -64,6 +66,7 @@ impl<'a> Driver<'a> {
             stop,
             place: None,
             losses: None,
+            struck: StruckContainers::default(),
             history_closed: false,
             evidence: None,
         }
@@ -131,6 +134,11 @@ impl<'a> Driver<'a> {
         if self.history_closed {
             return Err(FaultError::NoTarget("the history is closed".into()));
         }
+        self.struck = StruckContainers::note(&self.run.cx, self.fault, &choice.nodes).await;
+        // A member's new container has no lease yet.
+        for node in choice.nodes.iter().filter(|_| self.run.cx.cluster.orchestrator().is_some()) {
+            self.run.shared.agents.on(self.run.cx.remote(node)?).await?.renew().await?;
+        }
         for (node, steps) in self.fault.nemesis.undo_steps(choice) {
             let agent = self.run.shared.agents.on(self.run.cx.remote(&node)?).await?;
             let name = format!("{name}-undo");
@@ -193,6 +201,9 @@ impl<'a> Driver<'a> {
             let seen = self.verify_restarted(choice, event, &failed).await;
             let seen = seen.filter(|_| failed.is_empty());
             evidence.summary.extend(seen.map(|summary| format!("; {summary}")));
+        } else if healed {
+            // A probe that failed because of the fault may have got a container killed.
+            self.run.await_orchestrator().await;
         }
         self.record(event, FaultAction::Heal, Some(evidence)).await;
         self.sample_positions(&choice.nodes).await;
@@ -247,6 +258,7 @@ impl<'a> Driver<'a> {
         while self.run.locks.is_fenced(self.index, &choice.nodes) {
             sleep(TRIGGER_POLL_INTERVAL).await;
         }
+        self.struck.release_former(&self.run.cx, name).await;
         let evidence = self.fault.nemesis.heal(&self.run.cx, choice, name).await?;
         if evidence.effect == Effect::Proven {
             if self.fault.footprint().powers_off() {

@@ -1,6 +1,6 @@
 //! A fault as the user specified it, with the nemesis that carries it out.
 
-use deposed_core::{FaultError, FaultFamily, FaultSpec, NemesisHooks, Target};
+use deposed_core::{FaultContext, FaultError, FaultFamily, FaultSpec, NemesisHooks, Target};
 
 use crate::footprint::Footprint;
 use crate::kind::{AT_CRASH_POINTS, NemesisKind};
@@ -15,6 +15,14 @@ pub(crate) struct Fault {
 }
 
 impl Fault {
+    /// Checks that the fault is allowed and can work, and notes what the nodes have shown of its effect.
+    pub(crate) async fn prepare(&mut self, cx: &FaultContext) -> crate::Result<()> {
+        crate::members::ensure_allowed(cx, self.kind.disturbance).await?;
+        self.nemesis.prepare(cx).await?;
+        self.kind.disturbance = self.nemesis.disturbance(self.kind.disturbance);
+        Ok(())
+    }
+
     pub(super) const fn footprint(&self) -> Footprint {
         self.kind.footprint(&self.spec)
     }
@@ -22,7 +30,10 @@ impl Fault {
     /// Returns whether every injection is known to hit every node.
     pub(super) fn hits_all_nodes(&self) -> bool {
         let is_storm = self.kind.family() == FaultFamily::Storm;
-        self.spec.target.as_ref().map_or(is_storm, |target| *target == Target::All)
+        self.spec
+            .target
+            .as_ref()
+            .map_or(is_storm || self.kind.abilities.hits_cluster, |target| *target == Target::All)
     }
 
     /// Names what the fault needs of the nodes: its kind, and whether it traces the store.

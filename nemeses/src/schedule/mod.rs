@@ -13,6 +13,7 @@ mod locks;
 mod operator;
 pub(crate) mod own_outages;
 
+mod replacement;
 mod restart;
 mod rotation;
 pub(crate) mod timing;

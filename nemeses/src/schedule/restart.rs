@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use deposed_core::{
-    Activity, FaultContext, FaultError, RemoteError, ServiceAction, Stop, SystemError,
+    Activity, FaultContext, FaultError, RemoteError, Service, ServiceAction, Stop, SystemError,
 };
 use tokio::time::sleep;
 
@@ -16,7 +16,7 @@ const GRACE_PERIOD: Duration = Duration::from_secs(20);
 /// The number of times that a service gets the time of its checks, as long as its process lives.
 const START_WAITS: u32 = 4;
 
-const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub(super) const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The outcome of restarting the services of one node.
 pub(super) enum Restart {
@@ -100,7 +100,8 @@ pub(super) async fn restart(
     // A start that the end of the run overtakes gets as long as any other.
     let services = cx.remote(node).map(|remote| cx.system.services(remote.node()));
     let allowed: Duration = services.iter().flatten().map(|service| service.start_timeout()).sum();
-    let grace = allowed * waits_max + GRACE_PERIOD;
+    let back_off: Duration = services.iter().flatten().map(Service::back_off_allowance).sum();
+    let grace = allowed * waits_max + back_off + GRACE_PERIOD;
     tokio::select! {
         biased;
         () = taken_over => Restart::TakenOver,
@@ -137,6 +138,7 @@ async fn start_services(
     services.sort_by_key(|service| service.stage);
     for service in &services {
         service.control(remote, ServiceAction::Start).await?;
+        run.await_orchestrator().await;
         tokio::select! {
             ready = cx.system.service_ready(remote, service) => ready?,
             () = &mut cancelled => return Ok(None),

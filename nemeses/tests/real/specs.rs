@@ -42,7 +42,10 @@ fn every_keyword_is_accepted() {
     // The store has only one build. The tests of plans try `upgrade` on one that has two.
     assert_fails(validate("upgrade", 5), "--upgrade-to");
     assert_fails(validate("remove-member", 5), "add [membership]");
-    let needs_more = |kind: &NemesisKind| matches!(&*kind.name, "upgrade" | "remove-member");
+    assert_fails(validate("drain", 5), "[containers]");
+    let needs_more = |kind: &NemesisKind| {
+        kind.abilities.needs_orchestrator || matches!(&*kind.name, "upgrade" | "remove-member")
+    };
     for kind in Nemeses::builtin().kinds().iter().filter(|kind| !needs_more(kind)) {
         assert_eq!(validate(&kind.name, 5).unwrap(), [&*kind.name]);
         for word in kind.keywords().map(|argument| argument.0).chain(["n1", "n1+n3"]) {

@@ -21,6 +21,9 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::operation::ClientOperation;
 
+/// The age at which a connection to another node is replaced, as a pool would. Otherwise no client
+/// would find a second primary while the first still answers.
+pub(super) const REMOTE_LIFETIME: Duration = Duration::from_secs(3);
 /// The time allowed for a status query.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay after a connection failure, so that a node that is down does not flood the history.

@@ -17,6 +17,7 @@ mod operation;
 mod programs;
 #[cfg(feature = "redis")]
 mod redis;
+mod service;
 mod shapes;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 mod sql;
@@ -34,6 +35,7 @@ pub use marker::Marker;
 pub use operation::{ClientOperation, MicroOp, STREAM_PARTITIONS, StreamStep};
 pub(crate) use operation::{LOG_PREFIX, VOLUME};
 pub(crate) use programs::{BundledProgram, PROGRAMS};
+pub(crate) use service::ThroughService;
 pub use stdio::{ClientSource, ClientSpec, OnNodes, marker_prefix, program_leaders, serve_client};
 pub(crate) use stdio::{PRIMARIES, READY, own_timeout};
 

@@ -10,10 +10,10 @@ use deposed_checkers::Guarantees;
 use deposed_core::plan::{Protection, Timer, VendorStatement};
 use deposed_core::{
     Build, Client, ClientError, ClientFactory, Cluster, Command, Configuration, CustomFault,
-    Membership, NoAnswer, Node, NodeClock, NodeState, Package, Primaries, PrimariesAnswer, Primary,
-    PrimaryReport, ReadRecords, Records, RecordsError, Remote, Service, StatusError, StoreBuild,
-    System, SystemError, SystemInfo, Thread, Upgradable, UpgradePlan, Upload, excerpt,
-    preflight_services, run_step,
+    MemberNames, Membership, NoAnswer, Node, NodeClock, NodeState, Package, Primaries,
+    PrimariesAnswer, Primary, PrimaryReport, ReadRecords, Records, RecordsError, Remote, Service,
+    StatusError, StoreBuild, System, SystemError, SystemInfo, Thread, Upgradable, UpgradePlan,
+    Upload, excerpt, preflight_services, run_step,
 };
 use deposed_history::Op;
 use tokio::time::timeout;
@@ -73,6 +73,23 @@ pub struct DescribedSystem {
 }
 
 impl DescribedSystem {
+    /// Returns the nodes for which it was rendered. For a store in containers, these are its members.
+    pub fn nodes(&self) -> Vec<Node> {
+        self.nodes.iter().map(|config| config.client.node.clone()).collect()
+    }
+
+    /// Returns the packages that a machine lacks. Fails if there are some, and none may be installed.
+    async fn packages_to_install(&self, remote: &dyn Remote) -> Result<String, SystemError> {
+        let missing = Package::missing(&self.info().packages, remote).await?.join(" ");
+        if !self.may_install && !missing.is_empty() {
+            let reason = format!(
+                "packages are missing: run `apt-get install {missing}`, or omit --no-install"
+            );
+            return Err(SystemError::refused(remote, reason));
+        }
+        Ok(missing)
+    }
+
     /// Copies a build of the store to a node.
     async fn deploy(
         &self,
@@ -136,6 +153,13 @@ impl DescribedSystem {
     }
 }
 
+/// Looks up a node by its name or address, or a member by those of its present container.
+fn node_of<'a>(word: &str, cluster: &'a Cluster) -> Option<&'a Node> {
+    let member = MemberNames::of(cluster).find(word);
+    let word = member.as_deref().unwrap_or(word);
+    cluster.nodes().find(|node| *node.name == *word || node.addr.to_string() == word)
+}
+
 /// Parses a line `NODE [EPOCH] [group=NAME]`. Other words are ignored, so that the output of a
 /// store's own tools needs little filtering.
 fn primaries_in(line: &str, cluster: &Cluster) -> Vec<Primary> {
@@ -147,9 +171,8 @@ fn primaries_in(line: &str, cluster: &Cluster) -> Vec<Primary> {
         return Vec::new();
     }
     let epoch = words.get(1).and_then(|word| word.parse().ok());
-    let named = cluster
-        .nodes()
-        .filter(|node| words.contains(&&*node.name) || words.contains(&&*node.addr.to_string()));
+    let mentioned = Vec::from_iter(words.iter().filter_map(|word| node_of(word, cluster)));
+    let named = cluster.nodes().filter(|node| mentioned.contains(node));
     named.map(|node| Primary { node: node.clone(), epoch, group: group.map(Into::into) }).collect()
 }
 
@@ -157,8 +180,10 @@ fn primaries_in(line: &str, cluster: &Cluster) -> Vec<Primary> {
 fn primary_of(report: PrimaryReport, asked: &Node, cluster: &Cluster) -> Result<Primary, NoAnswer> {
     let PrimaryReport { node, epoch, group } = report;
     let word = node.as_deref().unwrap_or(&asked.name);
-    match cluster.nodes().find(|node| *node.name == *word || node.addr.to_string() == word) {
+    match node_of(word, cluster) {
         Some(node) => Ok(Primary { node: node.clone(), epoch, group }),
+        // The store may still name a container that has been replaced.
+        None if cluster.orchestrator().is_some() => Err(NoAnswer::Silent),
         None => Err(NoAnswer::Broken(format!(
             "the client reports the primary `{word}`, which is not the name or address of a node"
         ))),
@@ -189,7 +214,8 @@ impl System for DescribedSystem {
 
     fn dry_run(&self, node: &Node) -> Vec<String> {
         let Ok(config) = self.config(node) else { return Vec::new() };
-        let packages = self.info().packages.iter().filter(|_| self.may_install);
+        let installs = self.may_install && self.info().containers.is_none();
+        let packages = self.info().packages.iter().filter(|_| installs);
         let mut steps: Vec<String> = packages
             .map(|package| {
                 format!("install {} if it is missing, and leave it installed", package.name)
@@ -231,6 +257,10 @@ impl System for DescribedSystem {
         remote: &dyn Remote,
     ) -> Result<Vec<String>, SystemError> {
         let config = self.config(remote.node())?;
+        if let Some(names) = &config.client.member_names {
+            names.follow(cluster);
+            return preflight_services(cluster, remote, &config.services).await;
+        }
         let refuse = |reason| Err(SystemError::refused(remote, reason));
         for NodeFile { path, contents, .. } in &config.files {
             if let Contents::Upload(from) = contents
@@ -243,12 +273,7 @@ impl System for DescribedSystem {
                 return refuse(format!("cannot write {path}: it exists and is not a regular file"));
             }
         }
-        let missing = Package::missing(&self.info().packages, remote).await?.join(" ");
-        if !self.may_install && !missing.is_empty() {
-            return refuse(format!(
-                "packages are missing: run `apt-get install {missing}`, or omit --no-install"
-            ));
-        }
+        let missing = self.packages_to_install(remote).await?;
         // An installation step may yet create the user.
         if missing.is_empty() && config.install.is_empty() {
             for user in config.services.iter().filter_map(|service| service.user.as_ref()) {
@@ -260,6 +285,14 @@ impl System for DescribedSystem {
             }
         }
         preflight_services(cluster, remote, &config.services).await
+    }
+
+    async fn install(&self, remote: &dyn Remote) -> Result<Vec<String>, SystemError> {
+        // The hosts of a store in containers have had no preflight.
+        if self.info().containers.is_some() {
+            self.packages_to_install(remote).await?;
+        }
+        Package::install_missing(&self.info().packages, remote).await
     }
 
     async fn configure(&self, remote: &dyn Remote) -> Result<(), SystemError> {

@@ -16,11 +16,12 @@ mod upgrade;
 
 pub use described::{DescribedSystem, SystemSummary};
 pub use load::{
-    DeclaredImages, SystemOptions, check_takes_image, declared_images, describe_source, exportable,
-    load_source,
+    DeclaredImages, SystemOptions, check_takes_image, declared_images, describe_source, load_source,
 };
 pub use schema::{SystemOption, system_schema};
 pub use source::{LoadError, bundled_systems, find_system};
 pub use store_build::cache::CachedBuild;
 pub use store_build::image::{ImageConfig, ImageReference, pull_image};
-pub use store_build::{default_version, fetch_store, local_store, share_with_labs};
+pub use store_build::{
+    default_version, fetch_conda_package, fetch_store, local_store, share_with_labs,
+};

@@ -3,9 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU16;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use deposed_core::{OpSet, Operation, Package, ProcedureOccasion, RunDefaults, SystemSource};
+use deposed_core::{
+    OpSet, Operation, OrchestratorKind, Package, ProcedureOccasion, RunDefaults, SystemSource,
+};
 use indexmap::IndexMap;
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
@@ -104,6 +107,8 @@ pub(super) struct SystemFile {
     /// Names for sets of nodes, each with the Jinja expression that selects them.
     #[serde(default)]
     pub(super) roles: IndexMap<String, Template>,
+    /// The containers of a store that Kubernetes, Docker or Podman runs.
+    pub(super) containers: Option<Spanned<ContainersSection>>,
     /// The software that every node needs.
     #[serde(default)]
     pub(super) install: InstallSection,
@@ -152,6 +157,60 @@ pub(super) struct SystemFile {
     /// The guarantees that the store gives. Any that is not waived is checked.
     #[serde(default)]
     pub(super) guarantees: IndexMap<String, Spanned<GuaranteeValue>>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ContainersSection {
+    /// The program that runs the containers.
+    #[schemars(with = "String", extend("enum" = ["kubernetes", "docker", "podman"]))]
+    pub(super) orchestrator: OrchestratorKind,
+    /// The Kubernetes namespace to which the description is confined.
+    pub(super) namespace: Option<Template>,
+    /// The same for Docker and Podman: the Compose project.
+    pub(super) project: Option<Template>,
+    /// The labels of the members, such as `app=db`. For an engine, the default is the whole project.
+    pub(super) selector: Option<Template>,
+    /// The names of the members, which are those of their pods or Compose services, or else their number.
+    pub(super) members: Spanned<Members>,
+    /// The store's container in a pod that has several.
+    pub(super) container: Option<Template>,
+    /// The command that brings the store up, on the controller. Without one, deposed attaches to what is running.
+    pub(super) up: Option<Template>,
+    /// The command that takes it down with its data.
+    pub(super) down: Option<Template>,
+    /// The command that begins a rolling update. The default restarts the owner of the pods.
+    pub(super) update: Option<Template>,
+    /// The time limit of each command, and of the wait for the members. The default is `5m`.
+    #[serde(default, with = "humantime_serde")]
+    #[schemars(with = "Option<String>")]
+    pub(super) timeout: Option<Duration>,
+    /// The Service through which clients go. If it is absent or empty, each goes to its member.
+    pub(super) service: Option<Template>,
+    /// The store's operator, for the faults on it.
+    pub(super) operator: Option<OperatorSection>,
+    /// The image archives to load into a lab, relative to this file.
+    #[serde(default)]
+    pub(super) images: Vec<PathBuf>,
+    /// Files and directories that the commands use but do not name, for an export.
+    #[serde(default)]
+    pub(super) files: Vec<PathBuf>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "expected a list of names, or a number")]
+pub(super) enum Members {
+    Names(Vec<String>),
+    Count(u8),
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct OperatorSection {
+    /// The labels of its containers.
+    pub(super) selector: Template,
+    /// Its namespace or project. The default is the store's.
+    pub(super) namespace: Option<Template>,
 }
 
 /// A mechanism that prevents anomalies, such as a quorum, a lease, a fencing token or a sync.
@@ -488,7 +547,7 @@ pub(super) struct ClientSection {
     /// The same for `--clients on-nodes`.
     pub(super) on_nodes: Vec<Template>,
     /// Files and directories that the program needs but neither imports nor names, for an export.
-    pub(super) files: Vec<std::path::PathBuf>,
+    pub(super) files: Vec<PathBuf>,
     /// The role whose nodes this applies to. The default is all nodes.
     pub(super) role: Option<Spanned<String>>,
     /// The time limit of an operation in every command. It replaces `--op-timeout`.
@@ -584,9 +643,10 @@ impl SystemFile {
         })
     }
 
-    /// Returns whether any service is a systemd unit that is already deployed.
+    /// Returns whether the store is already deployed, as a systemd unit or in containers.
     pub(super) fn is_attached(&self) -> bool {
         self.services().iter().any(|(.., service)| service.unit.is_some())
+            || self.containers.as_ref().is_some_and(|containers| containers.up.is_none())
     }
 
     /// Parses a description without rendering its templates.

@@ -15,6 +15,7 @@ static BUNDLED: &[(&str, &str)] = &[
     ("nats", include_str!("../../systems/nats.toml")),
     ("pacemaker", include_str!("../../systems/pacemaker.toml")),
     ("patroni", include_str!("../../systems/patroni.toml")),
+    ("patroni-kubernetes", include_str!("../../systems/patroni-kubernetes.toml")),
     ("postgres", include_str!("../../systems/postgres.toml")),
     ("rabbitmq", include_str!("../../systems/rabbitmq.toml")),
     ("redis-sentinel", include_str!("../../systems/redis-sentinel.toml")),

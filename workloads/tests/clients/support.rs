@@ -17,7 +17,15 @@ pub(crate) fn spec(source: ClientSource) -> ClientSpec {
     let settings = BTreeMap::new();
     let supports = ["read".into(), "write".into()].into();
     let op_timeout = Duration::from_secs(10);
-    ClientSpec { source, nodes: vec![node.clone()], node, settings, supports, op_timeout }
+    ClientSpec {
+        source,
+        nodes: vec![node.clone()],
+        node,
+        settings,
+        supports,
+        op_timeout,
+        member_names: None,
+    }
 }
 
 pub(crate) async fn connect(spec: &ClientSpec) -> Result<Box<dyn Client>, ClientError> {

@@ -1,4 +1,4 @@
-//! The effect of a fault on one node: on its processes, links, disk, clock and membership.
+//! The effect of a fault on one node: on its processes, links, disk, clock, orchestrator and membership.
 //!
 //! A fault states this once, and every [`Injection`](crate::Injection) records it for each of its
 //! nodes, together with the times at which it began and ended. Families, excuses, challenges and the
@@ -22,6 +22,9 @@ pub struct Disturbance {
     /// The effect on the clocks.
     #[serde(skip_serializing_if = "is_default")]
     pub clock: Clock,
+    /// The effect on its orchestrator.
+    #[serde(skip_serializing_if = "is_default")]
+    pub control_plane: ControlPlane,
     /// Whether the node is removed from the cluster's members.
     #[serde(skip_serializing_if = "is_default")]
     pub is_removed: bool,
@@ -126,6 +129,28 @@ pub enum Clock {
     Stopped,
 }
 
+/// The effect of a fault on the API server or the operator, as one member has it. A fault on either of those
+/// themselves affects every member.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ControlPlane {
+    /// They are left alone.
+    #[default]
+    Intact,
+    /// The member cannot reach the API server. Its host can.
+    CutOff,
+    /// Nothing on the member's host can reach the API server.
+    HostCutOff,
+    /// The API server stands still.
+    ApiServerPaused,
+    /// The API server answers late.
+    ApiServerSlow,
+    /// The operator stands still.
+    OperatorPaused,
+    /// The operator acts late.
+    OperatorSlow,
+}
+
 impl Disturbance {
     /// Returns whether the store's processes may end, and be started again.
     pub const fn restarts_store(self) -> bool {
@@ -195,5 +220,11 @@ impl From<Disk> for Disturbance {
 impl From<Clock> for Disturbance {
     fn from(clock: Clock) -> Self {
         Self { clock, ..Self::default() }
+    }
+}
+
+impl From<ControlPlane> for Disturbance {
+    fn from(control_plane: ControlPlane) -> Self {
+        Self { control_plane, ..Self::default() }
     }
 }

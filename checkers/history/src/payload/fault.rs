@@ -220,7 +220,7 @@ impl Injection {
     }
 
     /// Returns who brought about an outage that no plan asked for: the node whose store fenced a peer or
-    /// exited on purpose, or `deposed` for a repair. `None` for a planned fault.
+    /// exited on purpose, the orchestrator, or `deposed` for a repair. `None` for a planned fault.
     pub fn caused_by(&self) -> Option<&str> {
         self.choice.get("by")?.as_str()
     }
@@ -274,7 +274,8 @@ impl Injection {
     }
 }
 
-/// Every injection of a history, in the order they began.
+/// Every injection of a history, in the order they began. The [outages](crate::orchestrator::Outage) that an
+/// orchestrator has brought about are among them.
 pub fn injections(history: &History) -> Vec<Injection> {
     let mut injections: Vec<Injection> = Vec::new();
     let mut by_id: BTreeMap<u64, usize> = BTreeMap::new();
@@ -315,6 +316,7 @@ pub fn injections(history: &History) -> Vec<Injection> {
             (FaultAction::Plan, _) => {}
         }
     }
+    super::orchestrator::add_outages(history, &mut injections);
     injections
 }
 

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::disturbance::{Clock, Disk, Links, Processes};
+use crate::disturbance::{Clock, ControlPlane, Disk, Links, Processes};
 use crate::{Disturbance, Injection};
 
 /// A group of faults that look alike to a store. It follows from a fault's [`Disturbance`].
@@ -27,6 +27,8 @@ pub enum FaultFamily {
     Clients,
     /// Links that close and open faster than a controller could order it, with restarts in between.
     Storm,
+    /// An API server or an operator that is out of reach, stands still or is slow.
+    ControlPlane,
     /// Disks that are full, slow or failing.
     Disk,
     /// Nodes that leave the cluster and join it again.
@@ -44,7 +46,7 @@ pub enum FaultFamily {
 
 impl FaultFamily {
     /// All families, in the order in which tables list them.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Partition,
         Self::Crash,
         Self::Pause,
@@ -54,6 +56,7 @@ impl FaultFamily {
         Self::Packets,
         Self::Clients,
         Self::Storm,
+        Self::ControlPlane,
         Self::Disk,
         Self::Membership,
         Self::Damage,
@@ -69,10 +72,19 @@ impl FaultFamily {
 
     /// Returns whether an effect includes that of the family. Whatever ends the store's processes is also a
     /// crash, a suspend is also a pause, damage is also a fault of the disk, and storms and
-    /// faults of the clients' links are partitions and late packets too.
+    /// faults of the clients' links are partitions and late packets too. A cut from the API server is a partition, and a
+    /// control plane that stands still a pause.
     pub fn is_part_of(self, effect: Disturbance) -> bool {
         let own = Self::of(effect);
+        let alike = match effect.control_plane {
+            ControlPlane::Intact => None,
+            ControlPlane::CutOff | ControlPlane::HostCutOff => Some(Self::Partition),
+            ControlPlane::ApiServerPaused | ControlPlane::OperatorPaused => Some(Self::Pause),
+            ControlPlane::ApiServerSlow | ControlPlane::OperatorSlow => Some(Self::Packets),
+        };
         match self {
+            _ if alike == Some(self) => true,
+            Self::ControlPlane => alike.is_some(),
             Self::Crash => effect.restarts_store(),
             Self::Pause => matches!(own, Self::Pause | Self::Suspend),
             Self::Disk => matches!(own, Self::Disk | Self::Damage),
@@ -103,6 +115,7 @@ impl FaultFamily {
             (.., Links::FarSide | Links::Cut | Links::CutOff, _) => Self::Partition,
             (.., Links::Degraded, _) => Self::Packets,
             (.., Clock::Wrong | Clock::JumpMs(_) | Clock::DriftPpm(_)) => Self::Clock,
+            _ if !matches!(disturbance.control_plane, ControlPlane::Intact) => Self::ControlPlane,
             _ => Self::Other,
         }
     }
@@ -124,6 +137,7 @@ impl FaultFamily {
             Self::Packets => "slow network",
             Self::Clients => "client links",
             Self::Storm => "storms",
+            Self::ControlPlane => "control plane faults",
             Self::Disk => "disk errors",
             Self::Membership => "membership changes",
             Self::Damage => "damaged data",
@@ -142,6 +156,7 @@ impl FaultFamily {
                 | Self::Pause
                 | Self::Suspend
                 | Self::PowerLoss
+                | Self::ControlPlane
                 | Self::Membership
         )
     }

@@ -8,6 +8,7 @@ pub mod fencing;
 pub(crate) mod leaderless;
 pub(crate) mod leadership;
 pub(crate) mod monitor;
+pub mod orchestrator;
 pub(crate) mod replica;
 pub(crate) mod stall;
 pub(crate) mod upgrade;

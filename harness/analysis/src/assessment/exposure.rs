@@ -57,11 +57,12 @@ impl Assessment<'_> {
         let history = self.run.history;
         // A client on the controller is not cut off, and may have moved to the new leader. If some
         // did, a reply that names no server may come from any node.
-        let clients_move = !self.run.plan.load.on_nodes
-            && history
-                .calls()
-                .iter()
-                .any(|call| is_served_by_own_node(history, call) == Some(false));
+        let clients_move = self.run.plan.system.service.is_some()
+            || !self.run.plan.load.on_nodes
+                && history
+                    .calls()
+                    .iter()
+                    .any(|call| is_served_by_own_node(history, call) == Some(false));
         let mut writes = Vec::new();
         for injection in self.proven_faults() {
             let isolated = isolated_nodes(injection);

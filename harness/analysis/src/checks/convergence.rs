@@ -14,6 +14,8 @@ use deposed_core::recovery::{Observation, STABLE_READS};
 use deposed_history::fencing::final_phase;
 use deposed_history::{Call, History, Outcome, Position, Server, Value};
 
+use crate::route::{entrance_of, presumed_server};
+
 /// At most this many keys are listed; all are counted.
 const LISTED_MAX: usize = 16;
 
@@ -61,8 +63,8 @@ impl Checker for Convergence<'_> {
                     anomalies.push(explain(history, key, pair, changed));
                 }
             } else if let Some([one, other]) = disagreement(replicas()) {
-                let a = node(history, one.last());
-                let b = node(history, other.last());
+                let a = entrance_of(history, one.last());
+                let b = entrance_of(history, other.last());
                 let window = (one.last().min(other.last()), one.last().max(other.last()));
                 let reason = format!(
                     "the reads through {a} and {b} still disagreed at the end; if a replica only \
@@ -100,7 +102,7 @@ fn server(history: &History, read: Position) -> Option<&str> {
 
 /// Returns the node that served a read, or else the one that was asked.
 fn source(history: &History, read: Position) -> &str {
-    server(history, read).unwrap_or_else(|| node(history, read))
+    server(history, read).unwrap_or_else(|| presumed_server(history, read))
 }
 
 /// Returns the nodes whose own copy of every key was compared with another node's, once for each key.

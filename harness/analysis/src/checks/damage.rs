@@ -32,7 +32,11 @@ impl Checker for GarbledValues {
     fn check(&self, history: &History, _: &Budget) -> Analysis {
         let anomaly = |(call, value): (&Call, &str)| {
             let op = history.op(call.invocation());
-            let did = format!("tried to {} through {}", op.f(), op.node().unwrap_or("a node"));
+            let did = format!(
+                "tried to {} through {}",
+                op.f(),
+                crate::route::entrance_of(history, op.position())
+            );
             let summary = format!("the store returned a value that nobody wrote: {value}");
             let sentences = vec![
                 introduction(history, 1, call.invocation(), &did),

@@ -41,7 +41,11 @@ fn anomaly(history: &History, result: &RecoveryResult, duty: &Duty, failure: &Fa
     let calls = Vec::from_iter(failure.witness.iter().filter(|&&at| history.call_at(at).is_some()));
     for (number, &&invocation) in (1..).zip(&calls) {
         let op = history.op(invocation);
-        let did = format!("tried to {} through {}", op.f(), op.node().unwrap_or("a node"));
+        let did = format!(
+            "tried to {} through {}",
+            op.f(),
+            crate::route::entrance_of(history, op.position())
+        );
         sentences.push(introduction(history, number, invocation, &did));
     }
     if !calls.is_empty() && kind != AnomalyKind::ReplicaDivergence {

@@ -32,7 +32,7 @@ pub(super) fn is_doing_of_fault(death: &Death, excuses: &Excuses) -> bool {
     })
 }
 
-/// Returns whether a process that a storm had restarted exited before it was known to work. It may have given up on
+/// Returns whether a process that a storm or the orchestrator had restarted exited before it was known to work. It may have given up on
 /// peers that it could not reach. `served` tells whether its node served a client in an interval.
 pub(super) fn is_failed_start_in_storm(
     death: &Death,
@@ -66,8 +66,8 @@ pub(super) fn restart_of<'a>(
     excuses: &'a Excuses,
     served: impl Fn(Span) -> bool,
 ) -> Option<&'a Injection> {
-    let fault =
-        excuses.restarts(&death.node).rfind(|restart| time(restart.heal) <= death.at.to_ns)?;
+    let mut restarts = excuses.restarts(&death.node).filter(|fault| !fault.is_by_orchestrator());
+    let fault = restarts.rfind(|restart| time(restart.heal) <= death.at.to_ns)?;
     let since_ready = death.at.from_ns.saturating_sub(time(fault.healed));
     let since_start = Span { from_ns: time(fault.heal), to_ns: death.at.from_ns };
     (since_ready <= 0 || since_ready <= STARTING_NS && !served(since_start)).then_some(fault)

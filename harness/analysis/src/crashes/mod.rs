@@ -6,11 +6,13 @@
 //! | a service exits, or raises a signal such as SIGSEGV | `unexpected-exit` |
 //! | it does so, or never becomes ready, when it is restarted after a fault | `cannot-restart` |
 //! | it is killed from outside, or ends in a way that cannot be seen | a gap |
+//! | the orchestrator kills, evicts or deletes it | `orchestrator-kill` |
 //!
 //! None of these counts if a fault [explains](crate::excuses) it, or if the run may have lost its claim by then.
 
 mod deaths;
 mod frames;
+mod kills;
 mod message;
 mod scan;
 #[cfg(test)]
@@ -23,6 +25,7 @@ use deposed_checkers::{AnomalyKind, Guarantee};
 use deposed_core::plan::Plan;
 use deposed_core::scenario::{Duty, ExperimentRecord};
 use deposed_core::{CollectedLog, Death, ExitStatus, Span};
+use deposed_history::orchestrator::{self, DatedAction};
 use deposed_history::{Build, History, Injection, Outcome, Server};
 use regex::RegexSet;
 use serde::{Deserialize, Serialize};
@@ -52,7 +55,7 @@ const LISTED_MAX: usize = 16;
 /// A crash, an exit or a failure to restart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Crash {
-    /// `Crash`, `UnexpectedExit` or `CannotRestart`.
+    /// `Crash`, `UnexpectedExit`, `CannotRestart` or `OrchestratorKill`.
     pub kind: AnomalyKind,
     /// The node's name.
     pub node: String,
@@ -116,7 +119,13 @@ impl Crashes {
             shutdown: compile(&plan.system.shutdown_patterns),
         };
         let judged = record.deaths.iter().filter(|death| record.had_claim_at(death.seen_ns));
-        let own = judged.filter(|death| !deaths::is_doing_of_fault(death, excuses));
+        let actions = &orchestrator::actions(history);
+        let outages = orchestrator::outages(actions);
+        let mut unspent = outages.clone();
+        let own = judged.filter(|death| {
+            !kills::is_doing_of_orchestrator(death, &mut unspent, excuses)
+                && !deaths::is_doing_of_fault(death, excuses)
+        });
         let (excused, deaths): (Vec<_>, Vec<_>) = own.partition(|death| {
             let served = |during| served(history, &death.node, during);
             excuses.explain(symptom(death.status, None), &death.node, death.at)
@@ -125,7 +134,9 @@ impl Crashes {
         let mut scans = Vec::new();
         for log in &record.logs {
             let on_node = deaths.iter().filter(|death| death.node == log.node);
-            let mut scan = Scan::new(log, on_node.map(|death| death.seen_ns));
+            let kills = outages.iter().filter(|outage| outage.member == log.node);
+            let ends = on_node.map(|death| death.seen_ns).chain(kills.map(|kill| kill.begin.to_ns));
+            let mut scan = Scan::new(log, ends);
             let each = |line: LogLine| {
                 let seen_ns = log.written(line.number).map_or(i64::MAX, |written| written.to_ns);
                 if record.had_claim_at(seen_ns) {
@@ -143,11 +154,13 @@ impl Crashes {
         }
         let experiments = ExperimentRecord::all(history);
         let doubted = BTreeSet::new();
-        let mut judge = Judge { plan, history, experiments, excuses, scans, result, doubted };
+        let mut judge =
+            Judge { plan, history, actions, experiments, excuses, scans, result, doubted };
         deaths.into_iter().for_each(|death| judge.death(death));
         judge.unready_nodes(record);
         excused.into_iter().for_each(|death| judge.excused_death(death));
         judge.remaining_reports();
+        judge.unexplained_kills(record);
         let mut result = judge.result;
         result.found.sort_by_key(|crash| crash.time_ns);
         if result.unlisted > 0 {
@@ -188,6 +201,7 @@ fn truncation(log: &CollectedLog, excuses: &Excuses) -> Option<Gap> {
 struct Judge<'a> {
     plan: &'a Plan,
     history: &'a History,
+    actions: &'a [DatedAction],
     experiments: Vec<ExperimentRecord>,
     excuses: &'a Excuses,
     scans: Vec<Scan<'a>>,
@@ -212,6 +226,9 @@ impl Judge<'_> {
         }
         if !logged && status.is_none_or(ExitStatus::is_kill) {
             return self.doubt(node, unexplained(death).at(at.to_ns.max(0) as u64));
+        }
+        if !logged && let Some(gap) = self.possible_kill(death) {
+            return self.doubt(node, gap);
         }
         let ended = match status {
             _ if death.lacked_memory => "was killed for lack of memory".into(),
@@ -268,6 +285,9 @@ impl Judge<'_> {
     }
 
     fn never_ready(&mut self, node: &str, injection: &Injection) {
+        if let Some(gap) = self.held_back(node, injection) {
+            return self.doubt(node, gap);
+        }
         let started_ns = injection.heal.unwrap_or(injection.begin).time as i64;
         let crash = self.describe(node, "", Span { from_ns: started_ns, ..END }, true);
         let event = format!("the store never became ready on {node} {}", self.occasion(injection));
@@ -288,6 +308,9 @@ impl Judge<'_> {
             || self.awaited_operator(node, injection)
         {
             return;
+        }
+        if let Some(gap) = self.held_back(node, injection) {
+            return self.doubt(node, gap);
         }
         let gap = Gap::new(format!("{node} was not ready in time after {}", injection.fault));
         self.doubt(node, gap.failing(Duty::Ready { node: node.into() }).at(injection.begin.time));
@@ -312,10 +335,10 @@ impl Judge<'_> {
 
     /// Adds the crash reports that no death has used up.
     fn remaining_reports(&mut self) {
-        for mut scan in std::mem::take(&mut self.scans) {
-            for report in scan.reports.drain(..) {
+        for index in 0..self.scans.len() {
+            for report in std::mem::take(&mut self.scans[index].reports) {
                 let written = report.written;
-                self.add(logged(scan.log, report), written);
+                self.add(logged(self.scans[index].log, report), written);
             }
         }
     }
@@ -466,8 +489,8 @@ fn served(history: &History, node: &str, during: Span) -> bool {
     succeeded.any(|call| {
         let [request, reply] =
             [call.invocation(), call.last_event()].map(|event| history.op(event));
-        let server = Server::of(reply).map(|server| server.node).or(request.node());
-        (server == Some(node) || is_long && request.node() == Some(node))
+        let server = Server::of(reply).map(|server| server.node).or(request.addressee());
+        (server == Some(node) || is_long && request.addressee() == Some(node))
             && during.from_ns <= request.time() as i64
             && reply.time() as i64 <= during.to_ns
     })

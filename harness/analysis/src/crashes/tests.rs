@@ -324,3 +324,49 @@ fn a_crash_counts_only_before_the_claim_was_lost() {
         Case { confirmed, lines: &[(2.0, "panic: no data")], ..Case::default() }.gives(line);
     }
 }
+
+#[test]
+fn a_process_that_died_by_itself_has_crashed_but_not_one_that_the_orchestrator_killed() {
+    for (script, death, expected) in [
+        ("ok:n1 exited:n1 started:n1", (2.5, 1), "unexpected-exit"),
+        ("partition:n1 exited:n1 started:n1 heal:n1", (2.5, 1), "unexpected-exit"),
+        ("ok:n1 exited:n1 ok:n2 deleted:n1 started:n1", (2.0, 1), "unexpected-exit"),
+        ("ok:n1 probe:n1 exited:n1 started:n1", (3.0, 0), "orchestrator-kill"),
+        ("ok:n1 deleted:n1 exited:n1 started:n1", (3.0, 137), "orchestrator-kill"),
+        ("partition:n1 probe:n1 started:n1 heal:n1", (2.5, 1), ""),
+        ("partition:n1 probe:n1 started:n1 heal:n1", (2.5, 139), "unexpected-exit"),
+        ("partition:n1 probe:n1 started:n1 heal:n1", (4.5, 0), "unexpected-exit"),
+        ("partition:n1 ok:n2 deleted:n1@2 started:n1 heal:n1", (2.5, 1), "gap"),
+        ("delete-pod:n1 deleted:n1 heal:n1 started:n1", (3.5, 0), ""),
+        ("delete-pod:n1 deleted:n1 started:n1 ok:n2 heal:n1", (4.5, 1), "unexpected-exit"),
+    ] {
+        Case { script, deaths: &[death], ..Case::default() }.gives(expected);
+    }
+}
+
+#[test]
+fn a_kill_that_is_reported_late_or_may_never_be_is_no_crash() {
+    for (script, expected) in [
+        ("started:n1 cut-host:n1 ok:n2 heal:n1 started:n1@4 probe:n1@3", ""),
+        ("started:n1 cut-host:n1 ok:n2 heal:n1", "gap"),
+        ("started:n1 throttled:n1", "gap"),
+        ("blind:pods", "gap"),
+        ("blind:pods watching:pods", "unexpected-exit"),
+    ] {
+        Case { script, deaths: &[(3.5, 0)], ..Case::default() }.gives(expected);
+    }
+}
+
+#[test]
+fn a_kill_accounts_for_one_exit() {
+    let script = "delete-pod:n1 deleted:n1 started:n1 ok:n2 heal:n1";
+    Case { script, deaths: &[(2.2, 0)], ..Case::default() }.gives("");
+    Case { script, deaths: &[(2.2, 0), (2.8, 1)], ..Case::default() }.gives("gap");
+}
+
+#[test]
+fn a_back_off_is_no_failure_to_restart() {
+    let case = |script| Case { script, unready: &["n1"], ..Case::default() };
+    case("kill:n1 back-off:n1 no-restart:n1").gives("gap");
+    case("kill:n1 back-off:n1 started:n1 no-restart:n1").gives("cannot-restart");
+}

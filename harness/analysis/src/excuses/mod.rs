@@ -11,7 +11,7 @@ mod symptom;
 use deposed_core::Span;
 use deposed_core::plan::Plan;
 use deposed_core::scenario::ExperimentRecord;
-use deposed_history::{Effect, History, Injection, injections};
+use deposed_history::{Effect, History, Injection, injections, orchestrator};
 
 use crate::record::RunRecord;
 pub(crate) use operator::{last_attempt_ns, may_need_operator};
@@ -39,7 +39,14 @@ impl Excuses {
         let mut faults = injections(history);
         faults.retain(|fault| fault.effect() != Effect::Skipped);
         let experiments = ExperimentRecord::all(history);
-        let rules = Rules { plan, record, history, faults: &faults, experiments };
+        let rules = Rules {
+            plan,
+            record,
+            history,
+            faults: &faults,
+            experiments,
+            actions: orchestrator::actions(history),
+        };
         let excuses = faults.iter().map(|fault| rules.excuses_of(fault)).collect();
         let end_ns = history.ops().map(|op| op.time() as i64).max().unwrap_or(0);
         Self { faults, excuses, end_ns }
@@ -57,6 +64,11 @@ impl Excuses {
         let applies = move |excuse: &ExcusedSpan| excuse.covers(symptom, node, during);
         let all = self.faults.iter().zip(&self.excuses);
         all.filter(move |(_, excuses)| excuses.iter().any(applies)).map(|(fault, _)| fault)
+    }
+
+    /// Returns the injections that were not skipped, in order.
+    pub(crate) fn faults(&self) -> &[Injection] {
+        &self.faults
     }
 
     /// Returns the latest of the [`causes`](Self::causes).

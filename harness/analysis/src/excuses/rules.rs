@@ -9,7 +9,7 @@
 //! | a fault that | explains | on nodes | from its beginning until |
 //! |---|---|---|---|
 //! | restarts the store | `Kill` | own | healed |
-//! | stops the store | `Exit` | own | healing |
+//! | stops the store, and not by having its pods replaced | `Exit` | own | healing |
 //! | is a storm that kills it | `ExitWhileStarting` | own | healing |
 //! | fails a disk | `Abort` | own | 2 s after healed |
 //! | | `Outage`, `Unhealthy` | own | the store's process ends |
@@ -25,11 +25,14 @@
 //! | is anything but the store's own doing | `Shutdown` | all | the recovery time after healed |
 //! | disturbs peers: any but a clock fault or an operation | `FailedStart` | all | healing |
 //! | | `FailedJoin` | all | healed |
+//! | and an orchestrator restarts whatever exits | `ExitWhileStarting` | all | healing |
 //! | and is followed by a `[recover]` that was due and helped | `FailedStart`, `FailedJoin` | all | that begins |
 //! | and the run was cut off while a `[recover]` was due | `FailedStart`, `FailedJoin` | all | the end |
 //! | may leave something behind | `Stall` | all | healed |
 //! | was followed by a failed restart | `Unhealthy` | own | the next restart |
 //! | is disruptive, and of an unknown kind | `Unhealthy` | own | the end of its experiment |
+//!
+//! An outage by the orchestrator explains nothing on its own node: it may be the response to a crash.
 //!
 //! The lease checker also runs on histories without a plan, so the rule on when a lease cannot expire
 //! is in [`deposed_history::leaderless`].
@@ -38,6 +41,7 @@ use deposed_core::plan::Plan;
 use deposed_core::scenario::{Attempt, ExperimentRecord, Place, Repair};
 use deposed_core::{DamageOutcome, FaultFamily, Span, excessive_clock_offset};
 use deposed_history::disturbance::{Disk, Processes};
+use deposed_history::orchestrator::{Action, DatedAction, KillCause};
 use deposed_history::{Disturbance, Effect, History, Injection, Moment, Outcome};
 
 use super::operator::{last_attempt_ns, may_need_operator};
@@ -71,6 +75,7 @@ pub(super) struct Rules<'a> {
     pub(super) history: &'a History,
     pub(super) faults: &'a [Injection],
     pub(super) experiments: Vec<ExperimentRecord>,
+    pub(super) actions: Vec<DatedAction>,
 }
 
 /// Symptoms, each with the time until which a fault explains it.
@@ -81,9 +86,16 @@ impl Rules<'_> {
         let from_ns = fault.begin.time as i64;
         let mut excuses = Vec::new();
         for (symptom, to_ns) in self.on_all_nodes(fault) {
-            excuses.push(ExcusedSpan { symptom, node: None, time: Span { from_ns, to_ns } });
+            let time = Span { from_ns, to_ns };
+            if !fault.is_by_orchestrator() {
+                excuses.push(ExcusedSpan { symptom, node: None, time });
+                continue;
+            }
+            let names = self.plan.cluster.nodes.iter().map(|node| node.name.to_string());
+            let peers = names.filter(|name| !fault.nodes.contains(name));
+            excuses.extend(peers.map(|peer| ExcusedSpan { symptom, node: Some(peer), time }));
         }
-        for node in &fault.nodes {
+        for node in fault.nodes.iter().filter(|_| !fault.is_by_orchestrator()) {
             for (symptom, to_ns) in self.on_own_node(fault, node) {
                 let node = Some(node.clone());
                 excuses.push(ExcusedSpan { symptom, node, time: Span { from_ns, to_ns } });
@@ -131,6 +143,8 @@ impl Rules<'_> {
             ]
         } else if disturbance.processes == Processes::KilledRepeatedly {
             vec![(Kill, healed), (Symptom::ExitWhileStarting, healing)]
+        } else if self.has_pods_replaced(fault) {
+            vec![(Kill, healed)]
         } else if disturbance.restarts_store() {
             vec![(Kill, healed), (Exit, healing)]
         } else {
@@ -163,6 +177,13 @@ impl Rules<'_> {
         let family = FaultFamily::of_injection(fault);
         let disturbs_peers =
             fault.has(Disturbance::restarts_store) || !matches!(family, Clock | Operation);
+        if disturbs_peers
+            && self.plan.system.orchestrator.is_some()
+            && fault.caused_by().is_none()
+            && !self.has_pods_replaced(fault)
+        {
+            until.push((Symptom::ExitWhileStarting, healing));
+        }
         if disturbs_peers {
             until.extend([(FailedStart, healing), (FailedJoin, healed)]);
             let awaited = || self.still_awaits_operator(fault).then_some(THE_END);
@@ -170,13 +191,19 @@ impl Rules<'_> {
                 until.extend([(FailedStart, operator_ns), (FailedJoin, operator_ns)]);
             }
         }
-        if !matches!(family, Partition | Crash | Pause | Suspend | PowerLoss | Packets) {
+        if !matches!(
+            family,
+            Partition | Crash | Pause | Suspend | PowerLoss | Packets | FaultFamily::ControlPlane
+        ) {
             until.push((Symptom::Stall, healed));
         }
         if fault.caused_by().is_none() || Repair::is_repair(fault) {
             until.push((Symptom::Shutdown, recovered));
         }
-        if fault.has(Disturbance::damages_data) && self.ran_on_damage(fault) {
+        if fault.has(Disturbance::damages_data)
+            && !fault.is_by_orchestrator()
+            && self.ran_on_damage(fault)
+        {
             let is_left = fault.nodes.iter().any(|node| is_damage_left(fault, node));
             until.push((Symptom::Damage, if is_left { THE_END } else { healed }));
             // Wrong contents stay until someone looks at them.
@@ -219,6 +246,17 @@ impl Rules<'_> {
             && may_need_operator(self.plan, self.history, self.faults, time(fault.healed) as u64)
     }
 
+    /// Returns whether the orchestrator carried a fault out. Its reports then tell which exits it has asked for.
+    fn has_pods_replaced(&self, fault: &Injection) -> bool {
+        let during = Span { from_ns: fault.begin.time as i64, to_ns: time(fault.healed) };
+        fault.has(|effect| matches!(effect.processes, Processes::Restarted | Processes::TakenDown))
+            && self.actions.iter().any(|dated| {
+                matches!(&dated.action, Action::Killed { member, cause, .. }
+                    if *cause != KillCause::FailedProbe && fault.nodes.contains(member))
+                    && during.overlaps(Span { from_ns: dated.from_ns, to_ns: dated.to_ns })
+            })
+    }
+
     fn recovery_ns(&self) -> i64 {
         self.plan.limits.recovery_time().as_nanos() as i64
     }
@@ -251,10 +289,13 @@ impl Rules<'_> {
         }
         let Some((from, to)) = fault.applied.zip(fault.heal) else { return false };
         self.history.calls().iter().any(|call| {
-            let node = self.history.op(call.invocation()).node();
+            let node = self.history.op(call.invocation()).addressee();
             (from.position..to.position).contains(&call.invocation())
                 && call.outcome() == Outcome::Ok
-                && fault.nodes.iter().any(|name| Some(&**name) == node)
+                && fault
+                    .nodes
+                    .iter()
+                    .any(|name| Some(&**name) == node || self.history.header().service.is_some())
         })
     }
 }

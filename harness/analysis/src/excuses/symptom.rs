@@ -26,7 +26,8 @@ pub enum Symptom {
     Unhealthy,
     /// The store stalls, and may stay so after healing.
     Stall,
-    /// A process announces that it stops, for example because it has lost its lease, and exits.
+    /// A process announces that it stops, for example because it has lost its lease, and exits. Or the
+    /// orchestrator kills it.
     Shutdown,
     /// A node acts on damaged data.
     Damage,

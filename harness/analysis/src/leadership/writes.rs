@@ -1,8 +1,10 @@
 //! The writes that the store acknowledged, and the nodes that they went through.
 
 use deposed_core::Function;
+use deposed_history::disturbance::Processes;
 use deposed_history::{Call, Effect, Failover, History, Injection, Server};
 
+use crate::route::{SERVICE, presumed_server};
 use crate::service::steps;
 use crate::{Interval, is_progress, is_write, split};
 
@@ -13,7 +15,7 @@ pub(crate) struct AcknowledgedWrite<'h> {
     pub(crate) time: Interval,
     /// The primary that the reply names, if it names one.
     pub(crate) primary: Option<Server<'h>>,
-    /// That primary, or else the client's node.
+    /// That primary, or else its [`presumed_server`].
     pub(crate) node: &'h str,
     /// Whether it only extends a lease, which a leader may do without its peers.
     pub(crate) is_renewal: bool,
@@ -62,7 +64,7 @@ pub(crate) fn acknowledged_writes(history: &History) -> Vec<AcknowledgedWrite<'_
         let primary = Server::of(history.op(completion)).filter(|server| server.leader);
         let node = match primary {
             Some(primary) => primary.node,
-            None => history.op(call.invocation()).node().unwrap_or_default(),
+            None => presumed_server(history, call.invocation()),
         };
         writes.push(AcknowledgedWrite {
             call: *call,
@@ -85,13 +87,16 @@ pub(crate) fn writes_through_successor(
     groups: &[Option<&str>],
 ) -> u64 {
     let mut most = 0;
-    for held in faults.iter().filter_map(|fault| old_leader_held(change, fault)) {
+    for fault in faults {
+        let Some(held) = old_leader_held(change, fault) else { continue };
+        let effect = fault.disturbance_on(&change.from.node);
+        let is_still = effect.is_absence() && effect.processes != Processes::Running;
         let first = writes.partition_point(|write| write.time.from < held.from);
         let begun = writes[first..].iter().take_while(|write| write.time.from <= held.to);
         let through_successor = begun.filter(|write| {
             write.time.to <= held.to
                 && write.may_belong_to(change.to.group.as_deref(), groups)
-                && went_through_successor(change, write)
+                && went_through_successor(change, write, is_still)
         });
         most = most.max(through_successor.count() as u64);
     }
@@ -110,9 +115,15 @@ fn old_leader_held(change: &Failover, fault: &Injection) -> Option<Interval> {
 
 /// A reply that names no primary counts if its client belongs to another node than the old leader,
 /// and it was invoked when the takeover may have happened.
-fn went_through_successor(change: &Failover, write: &AcknowledgedWrite<'_>) -> bool {
+fn went_through_successor(
+    change: &Failover,
+    write: &AcknowledgedWrite<'_>,
+    is_still: bool,
+) -> bool {
     match write.primary {
         Some(primary) => primary.node == change.to.node && write.time.to >= change.earliest,
+        // Sessions outlast the move of a Service, so only the old leader's standstill shows who has served.
+        None if write.node == SERVICE => is_still && write.time.from >= change.earliest,
         None => write.node != change.from.node && write.time.from >= change.earliest,
     }
 }

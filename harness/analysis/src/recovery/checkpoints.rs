@@ -9,10 +9,13 @@ use deposed_core::scenario::{
     last_checkpoint,
 };
 use deposed_core::{DAMAGED, Death, WrongTime, excessive_clock_offset, wrong_times};
+use deposed_history::orchestrator::{self, DatedAction};
 use deposed_history::{Effect, History, Injection, Position, injections};
 
 use super::{Doubt, Failure, RecoveryResult, RecoveryState, Subject};
 use crate::excuses::may_need_operator;
+use crate::orchestration::backed_off_ns;
+use crate::route::owed_by_entrance;
 use crate::{Excuses, Interval, RunRecord, Symptom};
 
 /// The checkpoints of a run.
@@ -35,6 +38,7 @@ struct Checkpoint {
 struct Causes {
     faults: Vec<Injection>,
     excuses: Excuses,
+    actions: Vec<DatedAction>,
 }
 
 /// An attempt in which the store fell short, and its surroundings.
@@ -78,6 +82,10 @@ impl<'a> Checkpoints<'a> {
             }
         }
         add(unsettled, final_reads);
+        let attempts = all.iter_mut().flat_map(|checkpoint| &mut checkpoint.attempts);
+        for shortfall in attempts.flat_map(|attempt| &mut attempt.shortfalls) {
+            shortfall.duty = owed_by_entrance(history, &shortfall.duty);
+        }
         Self { plan, record, history, all }
     }
 
@@ -87,7 +95,11 @@ impl<'a> Checkpoints<'a> {
             return Vec::new();
         }
         let excuses = Excuses::new(self.plan, self.record, self.history);
-        let causes = Causes { faults: injections(self.history), excuses };
+        let causes = Causes {
+            faults: injections(self.history),
+            excuses,
+            actions: orchestrator::actions(self.history),
+        };
         let mut results = Vec::new();
         for checkpoint in &self.all {
             let mut own = self.judge(checkpoint, &causes);
@@ -221,6 +233,8 @@ impl<'a> Checkpoints<'a> {
             Some(Doubt::Brief)
         } else if shortfall.error.starts_with(DAMAGED) {
             None
+        } else if shortfall.lasted_ns < recovery_ns + backed_off_ns(&causes.actions, None, during) {
+            Some(Doubt::BackOff)
         } else if shortfall.lasted_ns < recovery_ns + largest_clock_error(self.plan, failed, causes)
         {
             Some(Doubt::WrongClock)

@@ -138,6 +138,8 @@ pub enum Doubt {
     Brief,
     /// It lasted less than that in processor time, or the waits for a processor are not known.
     BusyMachine,
+    /// It lasted less than that without the time in which the orchestrator put off a restart.
+    BackOff,
     /// Only reads failed, and they timed out. There may be more data than the client will wait for.
     SlowReads,
     /// The stall was the only one of its kind without another doubt.

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use deposed_core::plan::Plan;
 use deposed_core::scenario::ExperimentEvent;
-use deposed_history::disturbance::{Clock, Disk, Links, Processes};
+use deposed_history::disturbance::{Clock, ControlPlane, Disk, Links, Processes};
+use deposed_history::orchestrator::{Action, KillCause};
 use deposed_history::{
     Build, Disturbance, Effect, Evidence, FaultAction, FaultEvent, Header, History, Leader,
-    Leadership, Op, OpType, Process, UpgradeStep, Value,
+    Leadership, Op, OpRef, OpType, Process, UpgradeStep, Value,
 };
 use serde_json::json;
 
@@ -29,6 +30,8 @@ pub(crate) fn history(script: &str) -> History {
     for (word, node) in script.split_whitespace().map(|word| word.split_once(':').unwrap()) {
         let injected: Option<Disturbance> = match word {
             "partition" => Some(Links::Cut.into()),
+            "cut-host" => Some(ControlPlane::HostCutOff.into()),
+            "delete-pod" => Some(Processes::Restarted.into()),
             "jump-5s" => Some(Clock::JumpMs(5000).into()),
             "drift-2%" => Some(Clock::DriftPpm(20_000).into()),
             "slow-disk" => Some(Disk::Slow.into()),
@@ -137,13 +140,39 @@ pub(crate) fn history(script: &str) -> History {
                 let leaders = vec![Leader { node: node.into(), ..Leader::default() }];
                 ops.push(Leadership { leaders, ..Leadership::default() }.to_op());
             }
-            other => panic!("unknown word {other}"),
+            other => ops.push(report(other, node, ops.len() as i64)),
         }
     }
     (0..)
         .zip(&mut ops)
         .for_each(|(index, op)| (op.index, op.time) = (index, index * 1_000_000_000));
     History::from_ops(Header::default(), &ops)
+}
+
+/// Builds the orchestrator's report at second `now`. `probe:n1@2` tells of a kill in second 2.
+fn report(word: &str, rest: &str, now: i64) -> Op {
+    let (member, second) =
+        rest.split_once('@').map_or((rest, now), |(node, at)| (node, at.parse().unwrap()));
+    let member = member.to_owned();
+    let action = match word {
+        "probe" => Action::Killed { member, cause: KillCause::FailedProbe, message: None },
+        "deleted" => Action::Killed { member, cause: KillCause::Deletion, message: None },
+        "exited" => Action::Exited { member, code: 1 },
+        "back-off" => Action::BackingOff { member },
+        "started" => Action::Started { member, has_probe: true },
+        "wiped" => Action::Wiped { member },
+        "throttled" => Action::Throttled { member },
+        "blind" => Action::Blind { to: member },
+        "watching" => Action::Watching { to: member },
+        other => panic!("unknown word {other}"),
+    };
+    Op { wall: Some(now * 1_000_000_000), ..action.stamped(Some(second * 1000)).to_op() }
+}
+
+/// Returns the same events as those of clients that went through a Service.
+pub(crate) fn through_service(history: &History) -> History {
+    let header = Header { service: Some("primary".into()), ..history.header().clone() };
+    History::from_ops(header, &Vec::from_iter(history.ops().map(OpRef::to_op)))
 }
 
 /// A plan of 15 s with the client nodes `n1` and `n2`, under `kill`.

@@ -165,7 +165,14 @@ impl Connection {
         if let Some(previous) = self.session() {
             let body = to_raw_value(&EndSession { process: previous })?;
             let name = EndSession::NAME.into();
-            let end = Envelope { id: END_OF_PREVIOUS, token: None, name, body, input_length: 0 };
+            let end = Envelope {
+                id: END_OF_PREVIOUS,
+                token: None,
+                member: None,
+                name,
+                body,
+                input_length: 0,
+            };
             write_line(socket, &end)?;
             while !matches!(read_message(replies)?, Message::Reply { .. }) {}
         }
@@ -194,8 +201,9 @@ impl Connection {
             }
         }
         drop(state);
-        let Call { name, body, input, token, .. } = call;
-        let envelope = Envelope { id, token, name: name.into(), body, input_length: input.len() };
+        let Call { name, body, input, token, member, .. } = call;
+        let envelope =
+            Envelope { id, token, member, name: name.into(), body, input_length: input.len() };
         write_line(socket, &envelope)?;
         socket.write_all(&input)
     }

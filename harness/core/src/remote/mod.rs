@@ -13,6 +13,7 @@ pub use agent_remote::{AgentRemote, Transport};
 use async_trait::async_trait;
 use deposed_agent::command::{RunScript, ScriptEnd};
 use deposed_agent::files::{ChangeFile, FileChange, ReadFile};
+use deposed_agent::member::Member;
 use deposed_agent::{AgentError, Request, RequestKind};
 use serde_json::value::{RawValue, to_raw_value};
 
@@ -34,6 +35,8 @@ pub struct Call {
     pub input: Vec<u8>,
     /// The token of the claim under which it is sent.
     pub token: Option<u64>,
+    /// The member that it is for, unless it is for the host itself.
+    pub member: Option<Member>,
     /// The time for which the reply is awaited, which includes the time to connect.
     pub time_limit: Duration,
     /// Whether it may be sent again after a lost connection.
@@ -223,6 +226,12 @@ pub trait Remote: Send + Sync {
         None
     }
 
+    /// Returns the command that carries the channel to the node, if that is not SSH, or is SSH through kubectl.
+    /// It may contain credentials.
+    fn channel_command(&self) -> Option<&str> {
+        None
+    }
+
     /// Sends a request and returns its reply. Dropping the future does not stop a request that has been sent.
     ///
     /// # Errors
@@ -296,6 +305,18 @@ impl dyn Remote + '_ {
         ask_with_input(self, request, Vec::new()).await
     }
 
+    /// Likewise sends a request with binary data.
+    ///
+    /// # Errors
+    /// As for [`Remote::send`].
+    pub async fn ask_with_input<R: Request>(
+        &self,
+        request: R,
+        input: Vec<u8>,
+    ) -> Result<R::Reply, RemoteError> {
+        ask_with_input(self, request, input).await
+    }
+
     /// Like [`Remote::upload`], for contents that need not fit into memory.
     ///
     /// # Errors
@@ -342,6 +363,7 @@ async fn ask_with_input<R: Request>(
         body: to_raw_value(&request).map_err(malformed)?,
         input,
         token: None,
+        member: None,
         time_limit: request.time_limit(),
         is_idempotent: request.is_idempotent(),
     };

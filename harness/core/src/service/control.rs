@@ -11,6 +11,7 @@ use deposed_agent::deployment::{
 use deposed_agent::{Process, ServicePort};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::back_off::{BACK_OFF_MAX, BackOff};
 use super::error::SystemError;
 use super::image::ServiceImage;
 use super::node_state::NodeState;
@@ -25,7 +26,7 @@ const READY_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most characters that an error shows of a line of the log, and of the output of a check.
 const LINE_CHARS_MAX: usize = 500;
 
-/// One service on one node: a command and all processes that descend from it, or a systemd unit.
+/// One service on one node: a command and all processes that descend from it, a systemd unit, or a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Service {
     /// The name, which is unique on the node.
@@ -46,6 +47,8 @@ pub struct Service {
     pub stacks: Option<String>,
     /// The existing systemd unit to attach to, instead of running the commands above.
     pub unit: Option<String>,
+    /// Whether the service is the container of a member, which its orchestrator starts.
+    pub is_container: bool,
     /// The user that runs the service and owns its directories. The default is root.
     pub user: Option<String>,
     /// The capabilities that this user keeps, named as for setpriv(1): `net_admin`.
@@ -111,6 +114,7 @@ impl Service {
             stop: None,
             stacks: None,
             unit: None,
+            is_container: false,
             user: None,
             capabilities: Vec::new(),
             data: Some(format!("/var/lib/deposed/{system}")),
@@ -137,6 +141,11 @@ impl Service {
         self.state.id.service(&self.name)
     }
 
+    /// Returns whether somebody else runs the service, which is a systemd unit or a container.
+    pub const fn is_attached(&self) -> bool {
+        self.unit.is_some() || self.is_container
+    }
+
     /// Returns the one step of doing something to the service, for example as the undo of a fault.
     pub fn steps(&self, action: &ServiceAction) -> Steps {
         Steps::for_each([self.id()], action)
@@ -161,14 +170,14 @@ impl Service {
     }
 
     /// The directory in which the service's main process registers, and waits for a tracer, before
-    /// it runs its command. A systemd unit has none.
+    /// it runs its command. A systemd unit or a container has none.
     pub fn run_directory(&self) -> Option<String> {
-        self.unit.is_none().then(|| self.id().run_directory().to_string_lossy().into())
+        (!self.is_attached()).then(|| self.id().run_directory().to_string_lossy().into())
     }
 
     /// Returns whether a start can [repeat the first one](ServiceAction::RepeatFirstStart).
     pub const fn can_repeat_first_start(&self) -> bool {
-        self.unit.is_none() && (self.bootstrap.is_none() || self.repeat_bootstrap)
+        !self.is_attached() && (self.bootstrap.is_none() || self.repeat_bootstrap)
     }
 
     /// Lists the live processes. The main process comes first if it is alive.
@@ -193,19 +202,22 @@ impl Service {
         let name = &self.name;
         let mut steps = vec![format!("create or empty the log directory {}", self.log_dir)];
         steps.extend(self.data.iter().filter_map(|data| {
-            match (&self.unit, self.allow_data_loss) {
-                (None, false) => Some(format!("create {data}, and delete it at teardown")),
-                (None, true) => {
+            match (self.is_attached(), self.allow_data_loss) {
+                (false, false) => Some(format!("create {data}, and delete it at teardown")),
+                (false, true) => {
                     Some(format!("DELETE everything in {data}, at setup and at teardown"))
                 }
-                (Some(_), true) => Some(format!("allow faults to DESTROY the data in {data}")),
-                (Some(_), false) => None,
+                (true, true) => Some(format!("allow faults to DESTROY the data in {data}")),
+                (true, false) => None,
             }
         }));
         let record = self.state.path(&format!("services/{name}"));
         steps.push(format!("write {record}, and delete it at teardown"));
         steps.push(match &self.unit {
             Some(unit) => format!("attach to {unit}; set Restart=no while a fault keeps it down"),
+            None if self.is_container => {
+                "attach to the container; hold its next process while a fault keeps it down".into()
+            }
             None => format!("start {name} as {}", self.user.as_deref().unwrap_or("root")),
         });
         steps
@@ -226,13 +238,13 @@ impl Service {
     }
 
     /// Runs [`Service::stacks`], and returns what it and the service have printed in response. The
-    /// service may be dead afterwards. Returns `None` if it has no such command, is a systemd unit or
+    /// service may be dead afterwards. Returns `None` if it has no such command, is attached or
     /// is not running.
     ///
     /// # Errors
     /// [`SystemError::Remote`] if the node is unreachable.
     pub async fn dump_stacks(&self, remote: &dyn Remote) -> Result<Option<String>, SystemError> {
-        if self.stacks.is_none() || self.unit.is_some() {
+        if self.stacks.is_none() || self.is_attached() {
             return Ok(None);
         }
         Ok(remote.ask(DumpStacks(self.id())).await?)
@@ -305,6 +317,7 @@ impl Service {
         let or_start = |command: &Option<String>| command.as_ref().unwrap_or(&self.start).clone();
         ServiceSpec {
             unit: self.unit.clone(),
+            is_container: self.is_container,
             user: self.user.clone(),
             capabilities: self.capabilities.clone(),
             data: self.data.as_ref().map(Into::into),
@@ -338,6 +351,11 @@ impl Service {
         self.ready_timeout + self.joined.as_ref().map_or(Duration::ZERO, |(_, limit)| *limit)
     }
 
+    /// Returns the time that an orchestrator may add to that, before a container is seen to keep dying.
+    pub fn back_off_allowance(&self) -> Duration {
+        if self.is_container { 3 * BACK_OFF_MAX } else { Duration::ZERO }
+    }
+
     /// Iterates over the shell commands of [`Self::ready`] and [`Self::joined`].
     pub fn check_commands(&mut self) -> impl Iterator<Item = &mut String> {
         let joined = self.joined.as_mut().map(|(check, _)| check);
@@ -366,10 +384,26 @@ impl Service {
             .await
     }
 
+    /// Waits until the orchestrator has started the service, if that is a container which it has yet to restart.
+    ///
+    /// # Errors
+    /// If the node is unreachable, or that takes longer than any back-off.
+    pub async fn await_orchestrator(&self, remote: &dyn Remote) -> Result<(), SystemError> {
+        let mut back_off = BackOff::default();
+        while self.is_container
+            && !back_off.has_seen_start()
+            && let ReadyState::AwaitsOrchestrator { starts } = self.look(remote).await?
+        {
+            back_off.wait(remote, starts).await?;
+        }
+        Ok(())
+    }
+
     /// Waits until the service is up. `ask_client` is the check of [`Readiness::Client`].
     ///
     /// # Errors
-    /// [`SystemError::NotReady`] if it is not in time, or as soon as it has died.
+    /// [`SystemError::NotReady`] if it is not in time, or as soon as it has died. The time for which a
+    /// container waits for its orchestrator does not count, and it may die once, or more often within its time.
     pub async fn wait_ready<F: Future<Output = Result<(), StatusError>>>(
         &self,
         remote: &dyn Remote,
@@ -387,8 +421,11 @@ impl Service {
         remote: &dyn Remote,
         ask_client: impl Fn() -> F,
     ) -> Result<(), SystemError> {
-        let deadline = Instant::now() + limit;
+        let start = Instant::now();
+        let mut deadline = start + limit;
+        let mut back_off = BackOff::default();
         let reason = loop {
+            let began = Instant::now();
             let within = READY_WAIT.min(deadline.saturating_duration_since(Instant::now()));
             let wait = |check| remote.ask(AwaitReady { service: self.id(), check, within });
             let state = match check {
@@ -403,7 +440,15 @@ impl Service {
                 ReadyState::NotYet(last) if Instant::now() >= deadline => {
                     break format!("{timed_out} after {limit:?}: {}", shorten_lines(&last));
                 }
-                ReadyState::NotYet(_) => {}
+                ReadyState::NotYet(_) => back_off.end(),
+                ReadyState::AwaitsOrchestrator { starts } => {
+                    back_off.wait(remote, starts).await?;
+                    // Many a container exits until its peers have their addresses.
+                    if back_off.is_crash_loop() && start.elapsed() >= limit {
+                        break "its container keeps exiting".to_owned();
+                    }
+                    deadline += began.elapsed();
+                }
             }
         };
         let reason = match remote.ask(ReadLogTail(self.id())).await {
@@ -427,7 +472,9 @@ impl Service {
         let answer = timeout(READY_CHECK_TIMEOUT, ask_client).await;
         let answer = answer.unwrap_or_else(|_| Err(StatusError::failed("the client got no reply")));
         let state = match (self.look(remote).await?, answer) {
-            (exited @ ReadyState::Exited(_), _) => return Ok(exited),
+            (down @ (ReadyState::Exited(_) | ReadyState::AwaitsOrchestrator { .. }), _) => {
+                return Ok(down);
+            }
             (ReadyState::Ready, Ok(())) => return Ok(ReadyState::Ready),
             (_, Err(error)) => ReadyState::NotYet(error.to_string()),
             (state, Ok(())) => state,

@@ -25,7 +25,7 @@ pub async fn preflight_services(
 ) -> Result<Vec<String>, SystemError> {
     let Some(first) = services.first() else { return Ok(Vec::new()) };
     let others = cluster.nodes().map(|node| node.addr).filter(|&addr| addr != remote.node().addr);
-    let started = Vec::from_iter(services.iter().filter(|service| service.unit.is_none()));
+    let started = Vec::from_iter(services.iter().filter(|service| !service.is_attached()));
     let check = CheckPrerequisites {
         deployment: first.state.id.clone(),
         allows_data_loss: first.allow_data_loss,
@@ -89,7 +89,7 @@ fn directories(services: &[Service]) -> Vec<Directory> {
     for service in services {
         let logs = &service.log_dir;
         directories.entry(logs).or_insert(directory(logs, DirectoryKind::Log, false));
-        if let (Some(data), None) = (&service.data, &service.unit) {
+        if let (Some(data), false) = (&service.data, service.is_attached()) {
             directories.insert(data, directory(data, DirectoryKind::Data, service.allow_data_loss));
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! These are descriptions, and requests to the node's [agent](deposed_agent::deployment), which does the work.
 
+mod back_off;
 mod control;
 pub mod data_disk;
 mod error;

@@ -59,7 +59,11 @@ impl Package {
         Ok(missing)
     }
 
-    pub(crate) async fn install_missing(
+    /// Installs those of `packages` that a node lacks, and returns their names.
+    ///
+    /// # Errors
+    /// If the node is unreachable, or one cannot be installed there.
+    pub async fn install_missing(
         packages: &[Self],
         remote: &dyn Remote,
     ) -> Result<Vec<String>, SystemError> {

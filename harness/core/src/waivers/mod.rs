@@ -15,10 +15,13 @@ mod checker;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
+
 use deposed_checkers::{Guarantee, Guarantees, Waived};
-use deposed_history::disturbance::Disk;
+use deposed_history::disturbance::{Disk, Processes};
 use deposed_history::{
-    Disturbance, Effect, History, Injection, Moment, injections, leadership, state_samples,
+    Disturbance, Effect, History, Injection, Moment, injections, leadership, orchestrator,
+    state_samples,
 };
 
 use crate::scenario::ReadBackRecord;
@@ -54,7 +57,14 @@ impl Waivers {
             always: settings.waived_always(),
             probes: Vec::new(),
         };
+        let actions = orchestrator::actions(history);
+        let members = BTreeSet::from_iter(actions.iter().filter_map(|dated| dated.action.member()));
+        let members = Vec::from_iter(members.into_iter().map(String::from));
+        let rejoin_ns = history.header().failover_ms.unwrap_or(0).saturating_mul(1_000_000);
+        let blind_ns = orchestrator::blind_from(&actions);
+        let mut blind = blind_ns.map(|time_ns| orchestrator::moment_at(history, time_ns));
         for fault in &faults {
+            waivers.allow_for_kills(blind.take_if(|blind| blind.time <= fault.begin.time));
             let mut waived = waivers.at_end().clone();
             for &effect in fault.disturbances.values() {
                 waived.extend(&settings.waived_under(effect));
@@ -62,7 +72,11 @@ impl Waivers {
             if excessive_clock_offset(fault, &faults, settings).is_some() {
                 waived.extend(&settings.waived_beyond_clock_bounds());
             }
-            if let Some(setting) = Losses::of(fault).and_then(|losses| losses.beyond(settings)) {
+            let losses =
+                [Losses::of(fault), Losses::with_kills(fault, &faults, &members, rejoin_ns)];
+            if let Some(setting) =
+                losses.iter().flatten().find_map(|losses| losses.beyond(settings))
+            {
                 waived.extend(&Waived::beyond(setting));
             }
             if may_cause_amnesia(fault, &faults, history) {
@@ -76,7 +90,18 @@ impl Waivers {
                 });
             }
         }
+        waivers.allow_for_kills(blind);
         waivers
+    }
+
+    /// Begins a probe at the moment, if there is one, from which the orchestrator may have killed unseen.
+    fn allow_for_kills(&mut self, blind: Option<Moment>) {
+        let Some(begin) = blind else { return };
+        let mut waived = self.at_end().clone();
+        waived.extend(&self.settings.waived_under(Processes::Stopped.into()));
+        if waived != *self.at_end() {
+            self.probes.push(ProbeStart { fault: "broken watch".into(), begin, waived });
+        }
     }
 
     /// Creates the waivers of a history from another tool. Any fault may have come first in that.

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Arc;
 use std::thread;
 use std::time::Instant;
@@ -20,7 +21,8 @@ use crate::node::init::Boot;
 use crate::node::keys::{self, KeyPair};
 use crate::node::sshd;
 use crate::node::{BOOT_TIMEOUT, Node};
-use crate::packages::check_lab_requirements;
+use crate::orchestrator::{self, Setup};
+use crate::packages::{self, lab_requirements};
 use crate::process::Process;
 use crate::spec::LabSpec;
 use crate::storage::disks::Disks;
@@ -30,6 +32,7 @@ use crate::storage::disks::Disks;
 pub struct Lab {
     server: ControlServer,
     directory: PathBuf,
+    pub(crate) environment: Vec<(String, String)>,
     pub(crate) sweeper: Option<Process>,
 }
 
@@ -53,17 +56,19 @@ impl LabNode {
 }
 
 impl Lab {
-    /// Starts a lab in `hub` and waits until every node accepts SSH connections. Leaves nothing
-    /// behind on failure.
+    /// Starts a lab in `hub` and waits until every node accepts SSH connections, and the orchestrator
+    /// can run containers. Leaves nothing behind on failure.
     ///
     /// # Errors
     /// If `spec` is invalid, a package is missing, the kernel lacks a feature that the lab needs,
     /// or a node does not boot in time.
     pub fn up(hub: &Hub, spec: &LabSpec) -> Result<Lab, LabError> {
         spec.check()?;
-        check_lab_requirements()?;
-        let deadline = Instant::now() + BOOT_TIMEOUT;
+        packages::check(&lab_requirements())?;
         let directory = spec.directory.clone().unwrap_or_else(|| hub.private_directory());
+        let prepare = |kind| orchestrator::prepare(kind, spec, &directory);
+        let setup = spec.orchestrator.map(prepare).transpose()?;
+        let deadline = Instant::now() + BOOT_TIMEOUT;
         let sshd_config = sshd::config()?;
         let client = keys::make(&directory.join("id"), "deposed")?;
         let host_key = |name: String| keys::make(&directory.join(format!("host-{name}")), &name);
@@ -88,14 +93,28 @@ impl Lab {
 
                 has_cgroup: false,
                 start: None,
+                orchestrator: setup.as_ref().map(|setup| setup.boot.clone()),
             };
             Machine::new(&spec.program, boot, disks, Arc::clone(&sweeper))
         });
         let server = ControlServer::start(machines.collect(), &directory)?;
-        let lab = Lab { server, directory, sweeper: sweeper.process() };
-        lab.write_inventory(&hosts)?;
+        let mut lab =
+            Lab { server, directory, environment: Vec::new(), sweeper: sweeper.process() };
+        lab.write_inventory(&hosts, setup.as_ref())?;
         lab.boot(deadline)?;
+        if let Some(setup) = setup {
+            lab.wait_for_orchestrator()?;
+            lab.environment = setup.environment;
+        }
         Ok(lab)
+    }
+
+    fn wait_for_orchestrator(&self) -> Result<(), LabError> {
+        let deadline = Instant::now() + orchestrator::START_TIMEOUT;
+        let machines: Vec<_> = self.server.machines().collect();
+        // The last node has the control plane, whose failure would explain that of the others.
+        let mut nodes = machines.iter().rev().filter_map(|machine| machine.node.as_ref());
+        nodes.try_for_each(|node| node.wait_for_orchestrator(deadline))
     }
 
     /// Boots all machines concurrently.
@@ -131,13 +150,20 @@ impl Lab {
         &self.directory
     }
 
+    /// Returns a command whose environment leads the orchestrator's client, such as `kubectl`, to this lab.
+    pub fn command(&self, program: &str) -> Command {
+        let mut command = Command::new(program);
+        orchestrator::set_environment(&mut command, &self.environment);
+        command
+    }
+
     /// Returns the path of `cluster.toml`.
     pub fn nodes_file(&self) -> PathBuf {
         self.directory.join("cluster.toml")
     }
 
     /// Writes `known_hosts`, with every node's name and address, and `cluster.toml`.
-    fn write_inventory(&self, hosts: &[KeyPair]) -> Result<(), LabError> {
+    fn write_inventory(&self, hosts: &[KeyPair], setup: Option<&Setup>) -> Result<(), LabError> {
         let quoted = |file: &str| toml::Value::from(&*self.directory.join(file).to_string_lossy());
         let mut inventory = format!(
             "user = \"root\"\nport = 22\nkey = {}\nknown_hosts = {}\nlab_socket = {}\n\
@@ -146,6 +172,9 @@ impl Lab {
             quoted("known_hosts"),
             quoted(SOCKET)
         );
+        if let Some(setup) = setup {
+            inventory += &format!("\n[orchestrator]\n{}", setup.access);
+        }
         let mut known_hosts = String::new();
         for (index, host) in (1..).zip(hosts) {
             let name = node_name(index);

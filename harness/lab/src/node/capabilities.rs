@@ -8,7 +8,9 @@ use nix::errno::Errno;
 
 use crate::error::{Context, LabError};
 
-/// The capabilities that no process on a node has: the bit in `CapEff` of `/proc/PID/status`, and the name.
+const MKNOD: u8 = 27;
+
+/// The capabilities that a node lacks: the bit in `CapEff` of `/proc/PID/status`, and the name.
 pub const DROPPED: &[(u8, &str)] = &[
     (16, "CAP_SYS_MODULE"),
     (17, "CAP_SYS_RAWIO"),
@@ -16,7 +18,7 @@ pub const DROPPED: &[(u8, &str)] = &[
     (22, "CAP_SYS_BOOT"),
     (25, "CAP_SYS_TIME"),
     (26, "CAP_SYS_TTY_CONFIG"),
-    (27, "CAP_MKNOD"),
+    (MKNOD, "CAP_MKNOD"),
     (32, "CAP_MAC_OVERRIDE"),
     (33, "CAP_MAC_ADMIN"),
     (34, "CAP_SYSLOG"),
@@ -47,9 +49,10 @@ struct Half {
 
 const VERSION_3: u32 = 0x2008_0522;
 
-/// Irreversibly drops [`DROPPED`] for this process and its descendants.
-pub(crate) fn drop_dangerous() -> Result<(), LabError> {
-    for &(bit, name) in DROPPED {
+/// Irreversibly drops [`DROPPED`] for this process and its descendants, except `CAP_MKNOD` if it `keeps_mknod`.
+pub(crate) fn drop_dangerous(keeps_mknod: bool) -> Result<(), LabError> {
+    let mask = dropped_mask() & !(u64::from(keeps_mknod) << MKNOD);
+    for &(bit, name) in DROPPED.iter().filter(|(bit, _)| mask & (1 << bit) != 0) {
         // SAFETY: PR_CAPBSET_DROP takes one integer and touches no memory.
         #[expect(unsafe_code, reason = "prctl has no safe wrapper for the bounding set")]
         let result =
@@ -66,7 +69,6 @@ pub(crate) fn drop_dangerous() -> Result<(), LabError> {
     #[expect(unsafe_code, reason = "capget and capset have no safe wrapper")]
     let result = unsafe { libc::syscall(libc::SYS_capget, &raw const header, halves.as_mut_ptr()) };
     Errno::result(result).context("read init's capabilities")?;
-    let mask = dropped_mask();
     for (half, bits) in halves.iter_mut().zip([mask as u32, (mask >> 32) as u32]) {
         half.effective &= !bits;
         half.permitted &= !bits;

@@ -4,8 +4,9 @@
 //! End-of-file means that the controller is gone, and the node exits. Init writes one [`Report`]
 //! per line to stdout.
 
-use std::fs;
+use std::fs::{self, File};
 use std::io::{self, BufRead, Read, Write};
+use std::os::fd::IntoRawFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -17,7 +18,7 @@ use nix::sys::prctl;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::Signal;
 use nix::sys::stat::{Mode, umask};
-use nix::sys::wait::waitpid;
+use nix::sys::wait::{WaitStatus, waitpid};
 use nix::unistd::{Pid, sethostname, setsid};
 use serde::{Deserialize, Serialize};
 
@@ -28,7 +29,8 @@ use crate::network::hub;
 use crate::network::ip;
 use crate::node::capabilities;
 use crate::node::cgroup;
-use crate::node::rootfs;
+use crate::node::rootfs::{self, SharedPath};
+use crate::node::user_namespace;
 use crate::packages::program;
 
 /// The first argument that makes the program run as a node's init.
@@ -60,6 +62,25 @@ pub(crate) struct Boot {
 
     /// A script to run after booting, which restarts the store after a power-off.
     pub(crate) start: Option<String>,
+    pub(crate) orchestrator: Option<OrchestratorBoot>,
+}
+
+/// The part of a boot that makes the node a host of containers.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct OrchestratorBoot {
+    /// The script that starts the daemons, and ends when they are ready.
+    pub(crate) script: String,
+    pub(crate) shared: Vec<SharedPath>,
+    /// Whether a [`user_namespace`] owns the node's network.
+    pub(crate) has_user_namespace: bool,
+    /// Whether the node keeps `CAP_MKNOD`, without which an engine cannot give a container its default capabilities.
+    pub(crate) keeps_mknod: bool,
+}
+
+/// The children of init whose exit matters.
+struct Children {
+    sshd: u32,
+    orchestrator_script: Option<Pid>,
 }
 
 /// A progress message from init to the controller.
@@ -69,6 +90,8 @@ pub(crate) enum Report {
     Isolated,
     /// sshd is started.
     Booted,
+    /// The node can run containers.
+    OrchestratorReady,
     /// The boot failed.
     Failed(String),
 }
@@ -76,13 +99,13 @@ pub(crate) enum Report {
 /// Runs the init process.
 pub(crate) fn main() -> ! {
     match boot() {
-        Ok(sshd) => supervise(sshd),
+        Ok(children) => supervise(children),
         Err(error) => report(&Report::Failed(error.to_string())),
     }
     std::process::exit(1)
 }
 
-fn boot() -> Result<u32, LabError> {
+fn boot() -> Result<Children, LabError> {
     prctl::set_pdeathsig(Signal::SIGKILL).context("tie init to its parent")?;
     // Leave the controller's session, so that Ctrl-C does not reach the nodes.
     setsid().context("start a session")?;
@@ -96,9 +119,14 @@ fn boot() -> Result<u32, LabError> {
             | CloneFlags::CLONE_NEWCGROUP
             | CloneFlags::CLONE_NEWNET,
     )?;
+    let orchestrator = boot.orchestrator.as_ref();
+    let has_user_namespace = orchestrator.is_some_and(|part| part.has_user_namespace);
+    let user_namespace =
+        has_user_namespace.then(user_namespace::enter_owned_network).transpose()?;
     report(&Report::Isolated);
 
-    let new_root = rootfs::build(&boot.base, &boot.root_device, &boot.data_device)?;
+    let shared = orchestrator.map_or(&[][..], |part| &part.shared);
+    let new_root = rootfs::build(&boot.base, &boot.root_device, &boot.data_device, shared)?;
     write_etc(&new_root.join("etc"), &boot)?;
     rootfs::enter(&new_root)?;
     if boot.has_cgroup {
@@ -106,23 +134,40 @@ fn boot() -> Result<u32, LabError> {
     }
     read_line()?;
     configure_network(&boot)?;
-    capabilities::drop_dangerous()?;
+    capabilities::drop_dangerous(orchestrator.is_some_and(|part| part.keeps_mknod))?;
     let sshd = start_sshd()?;
     report(&Report::Booted);
     if let Some(script) = &boot.start {
-        // `supervise` reaps the script. Its output goes to the node's log.
-        let start = Command::new("/bin/sh")
-            .args(["-c", script])
-            .stdin(Stdio::null())
-            .stdout(io::stderr())
-            .spawn();
-        start.context_at("run the start script with", "/bin/sh")?;
+        spawn_shell(Command::new("/bin/sh").args(["-c", script]))?;
     }
-    Ok(sshd)
+    let started = orchestrator.map(|part| start_orchestrator(&boot, &part.script, user_namespace));
+    Ok(Children { sshd, orchestrator_script: started.transpose()? })
+}
+
+fn start_orchestrator(
+    boot: &Boot,
+    script: &str,
+    user_namespace: Option<File>,
+) -> Result<Pid, LabError> {
+    // As an argument, the script would match every search for a daemon's command line.
+    let path = Path::new("/run/lab-start.sh");
+    write(path, 0o644, script)?;
+    let mut shell = Command::new("/bin/sh");
+    shell.arg(path).env("NODE", boot.index.to_string()).env("NODES", boot.nodes.to_string());
+    if let Some(namespace) = user_namespace {
+        shell.env("USER_NAMESPACE", format!("/proc/1/fd/{}", namespace.into_raw_fd()));
+    }
+    spawn_shell(&mut shell)
+}
+
+/// Starts a script that [`supervise`] reaps. Its output goes to the node's log.
+fn spawn_shell(shell: &mut Command) -> Result<Pid, LabError> {
+    let child = shell.stdin(Stdio::null()).stdout(io::stderr()).spawn();
+    Ok(Pid::from_raw(child.context_at("run a start script with", "/bin/sh")?.id() as i32))
 }
 
 /// Reaps every orphan of the node and restarts sshd when it dies, until the controller is gone.
-fn supervise(mut sshd: u32) -> ! {
+fn supervise(Children { mut sshd, mut orchestrator_script }: Children) -> ! {
     std::thread::spawn(|| {
         // Nothing more is ever sent: this returns at end-of-file, when the controller has gone.
         let _ = io::stdin().lock().read_to_end(&mut Vec::new());
@@ -130,6 +175,14 @@ fn supervise(mut sshd: u32) -> ! {
     });
     loop {
         match waitpid(None::<Pid>, None) {
+            Ok(status) if orchestrator_script.is_some() && status.pid() == orchestrator_script => {
+                orchestrator_script = None;
+                report(&match status {
+                    WaitStatus::Exited(_, 0) => Report::OrchestratorReady,
+                    _ => Report::Failed("its orchestrator did not start".into()),
+                });
+                continue;
+            }
             Ok(status) if status.pid().is_some_and(|pid| pid.as_raw() as u32 != sshd) => continue,
             Err(Errno::EINTR) => continue,
             // sshd has died (or could not be started: then there may be no child at all).

@@ -8,6 +8,7 @@ pub(crate) mod keys;
 pub(crate) mod pid_namespace;
 pub(crate) mod rootfs;
 pub(crate) mod sshd;
+pub(crate) mod user_namespace;
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
@@ -115,6 +116,12 @@ impl Node {
         wait_for_sshd(self.index, deadline)
     }
 
+    /// Waits until the booted node can run containers.
+    pub(crate) fn wait_for_orchestrator(&self, deadline: Instant) -> Result<(), LabError> {
+        let left = deadline.saturating_duration_since(Instant::now());
+        self.next_report(left).unwrap_or_else(|| Err(self.failed("its orchestrator took too long")))
+    }
+
     /// Returns the node's boot error, if it has failed.
     pub(crate) fn boot_error(&self) -> Option<LabError> {
         self.next_report(ERROR_TIMEOUT)?.err()
@@ -139,7 +146,7 @@ impl Node {
     /// Returns the outcome of the next stage of the boot, or `None` if it takes longer than `limit`.
     fn next_report(&self, limit: Duration) -> Option<Result<(), LabError>> {
         match self.reports.recv_timeout(limit) {
-            Ok(Report::Isolated | Report::Booted) => Some(Ok(())),
+            Ok(Report::Isolated | Report::Booted | Report::OrchestratorReady) => Some(Ok(())),
             Ok(Report::Failed(message)) => Some(Err(self.failed(&message))),
             Err(RecvTimeoutError::Disconnected) => Some(Err(self.failed("its init ended"))),
             Err(RecvTimeoutError::Timeout) => None,

@@ -3,13 +3,15 @@
 //! Writes go to the node's own disk. Top-level directories that are not part of the operating
 //! system, and the host's logs and caches in `/var`, appear empty.
 
-use std::fs;
+use std::fs::{self, File};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::unistd::pivot_root;
+use serde::{Deserialize, Serialize};
 
 use crate::error::{Context, LabError};
 use crate::spec::{DATA_DEVICE, DATA_DIR};
@@ -51,13 +53,26 @@ enum Keep {
     Directories,
 }
 
+/// A file or directory of the machine that a node sees.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct SharedPath {
+    pub(crate) from: PathBuf,
+    /// The absolute path on the node.
+    pub(crate) to: PathBuf,
+    pub(crate) is_writable: bool,
+}
+
 /// Builds the tree under `base` (any existing directory, used as a place to mount things) in this process's own
 /// mount namespace. Returns the new root, which [`enter`] moves to.
 pub(crate) fn build(
     base: &Path,
     root_device: &Path,
     data_device: &Path,
+    shared: &[SharedPath],
 ) -> Result<PathBuf, LabError> {
+    // Those below `base` are about to be covered.
+    let open = |path: &SharedPath| File::open(&path.from).context_at("open", &path.from);
+    let sources: Vec<File> = shared.iter().map(open).collect::<Result<_, _>>()?;
     mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE, None::<&str>)
         .context("make mounts private")?;
     mount_fs("tmpfs", "tmpfs", base, MsFlags::empty(), "mode=0700,size=1m")?;
@@ -97,7 +112,30 @@ pub(crate) fn build(
         directory(&root.join(name))?;
         set_mode(&root.join(name), mode)?;
     }
+    for (path, source) in shared.iter().zip(&sources) {
+        share(&root, path, source)?;
+    }
     Ok(root)
+}
+
+/// Mounts `source`, which is the open `path.from`, below `root`.
+fn share(root: &Path, path: &SharedPath, source: &File) -> Result<(), LabError> {
+    let from = PathBuf::from(format!("/proc/self/fd/{}", source.as_raw_fd()));
+    let to = root.join(path.to.strip_prefix("/").unwrap_or(&path.to));
+    fs::create_dir_all(to.parent().unwrap_or(root)).context_at("create", &to)?;
+    if from.is_dir() {
+        directory(&to)?;
+    } else {
+        fs::write(&to, "").context_at("create", &to)?;
+    }
+    bind(&from, &to)?;
+    if path.is_writable { Ok(()) } else { make_read_only(&to, MsFlags::empty()) }
+}
+
+/// Makes a bind mount read-only. It keeps only these other `flags`.
+fn make_read_only(path: &Path, flags: MsFlags) -> Result<(), LabError> {
+    let flags = flags | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY;
+    mount(None::<&str>, path, None::<&str>, flags, None::<&str>).context_at("make read-only", path)
 }
 
 /// Pivots to `root` and detaches the old root.
@@ -181,9 +219,7 @@ fn mount_proc_and_sys(root: &Path) -> Result<(), LabError> {
             continue;
         }
         bind(&path, &path)?;
-        let read_only = MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY | strict;
-        mount(None::<&str>, &path, None::<&str>, read_only, None::<&str>)
-            .context_at("make read-only", &path)?;
+        make_read_only(&path, strict)?;
     }
     Ok(())
 }

@@ -99,7 +99,9 @@ pub(super) fn crash_time(report: &Report<'_>, crash: &Crash) -> Option<String> {
     let Ok(time) = u64::try_from(crash.time_ns?) else {
         return Some("It happened during setup.".into());
     };
-    let begun = || report.faults.iter().filter(|fault| fault.begin.time <= time);
+    // The orchestrator's outage is the crash itself, or the response to it.
+    let is_before = |fault: &&Injection| fault.begin.time <= time && !fault.is_by_orchestrator();
+    let begun = || report.faults.iter().filter(is_before);
     let named = |fault: &Injection| format!("#{} {}", fault.id, text::fault::name(fault));
     let active = || begun().filter(|fault| Interval::of_fault(fault).to >= time);
     let is_restarting = |fault: &&Injection| {

@@ -43,7 +43,9 @@ pub(crate) fn draw(report: &Report<'_>, episode: &Episode<'_>) -> Option<Canvas>
     let mut canvas = Canvas::new("The cluster during the fault", WIDTH, CLIENTS + 14.0);
     let middle = NODE_TOP.midpoint(NODE_BOTTOM);
     canvas.label("soft", (LEFT - 8.0, middle), Anchor::End, "nodes");
-    canvas.label("soft", (LEFT - 8.0, CLIENTS), Anchor::End, "clients");
+    if report.run.plan.system.service.is_none() {
+        canvas.label("soft", (LEFT - 8.0, CLIENTS), Anchor::End, "clients");
+    }
     let width = ((RIGHT - LEFT - CUT) / nodes.len() as f64 - GAP).min(NODE_WIDTH_MAX);
     let requests = requests_by_node(report, injection);
     let mut left = LEFT;
@@ -94,7 +96,9 @@ fn requests_by_node<'a>(report: &Report<'a>, injection: &Injection) -> BTreeMap<
     let mut counts = BTreeMap::new();
     for call in history.calls() {
         let invocation = history.op(call.invocation());
-        if let Some(node) = invocation.node().filter(|_| during.distance(invocation.time()) == 0) {
+        if let Some(node) =
+            invocation.addressee().filter(|_| during.distance(invocation.time()) == 0)
+        {
             *counts.entry(node).or_default() += 1;
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_analysis::{BuildPeriod, Interval, Timeline};
+use deposed_history::orchestrator::Action;
 use deposed_history::{Build, Effect};
 
 use super::canvas::{Anchor, Canvas, Rect};
@@ -46,7 +47,9 @@ pub(crate) fn draw(report: &Report<'_>) -> Canvas {
     let mixed = upgrade.map_or(&[][..], |upgrade| &upgrade.mixed);
     let node_height = node_height + strip;
     let nodes_height = node_height * nodes.len() as f64;
+    let service = report.run.plan.system.service.as_deref();
     let rows = kinds.len()
+        + usize::from(service.is_some())
         + usize::from(!mixed.is_empty())
         + usize::from(has_dual)
         + usize::from(has_outages)
@@ -60,6 +63,10 @@ pub(crate) fn draw(report: &Report<'_>) -> Canvas {
     }
     if !mixed.is_empty() {
         mixed_row(&mut frame, report, mixed, top);
+        top += ROW;
+    }
+    if let Some(service) = service {
+        service_row(&mut frame, timeline, service, top);
         top += ROW;
     }
     if has_dual {
@@ -130,6 +137,26 @@ fn fault_row(frame: &mut Frame, report: &Report<'_>, kind: &str, top: f64) {
             bar,
             &[&fault::nodes(injection), &format!("#{}", injection.id)],
         );
+    }
+}
+
+/// Draws the members to which the clients' Service led, according to the API server.
+fn service_row(frame: &mut Frame, timeline: &Timeline, name: &str, top: f64) {
+    frame.row("soft", top + BAR / 2.0, "Service");
+    let mut to = u64::MAX;
+    for dated in timeline.orchestrator.iter().rev() {
+        let Action::Routed { service, members, .. } = &dated.action else { continue };
+        if service != name {
+            continue;
+        }
+        let time = Interval { from: dated.to_ns.max(0) as u64, to };
+        to = time.from;
+        if time.from < time.to.min(timeline.end) && !members.is_empty() {
+            let bar = frame.bar(time, top, BAR);
+            let title = format!("{}, {}", text::orchestrator::describe(dated), frame.period(time));
+            frame.canvas.rect("old-build", bar, &title);
+            frame.canvas.label_inside("", bar, &[&members.join(" ")]);
+        }
     }
 }
 

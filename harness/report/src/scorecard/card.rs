@@ -68,6 +68,9 @@ pub struct Scorecard {
     /// Whether the clients of all trials left their driver's own retries and failover on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_client_retries: bool,
+    /// Whether clients went through a Service.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_service: bool,
     /// The number of each anomaly that was seen and not judged, by the setting that waives it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub waived_anomalies: BTreeMap<String, BTreeMap<String, u64>>,

@@ -139,6 +139,7 @@ impl Scorecard {
             });
         }
         sentences.extend(self.has_client_retries.then(|| assumptions::CLIENT_RETRIES.into()));
+        sentences.extend(self.has_service.then(|| assumptions::THROUGH_SERVICE.into()));
         if !declared.fencing && self.has_row(Guarantee::MutualExclusion) {
             sentences.push(format!("Without fencing, {UNFENCED_LOCK}."));
         }

@@ -70,6 +70,7 @@ pub(super) fn failure(signature: &Signature) -> String {
     let phrase = match signature.guarantee() {
         Guarantee::NoCrash => match AnomalyKind::from(&*signature.anomaly) {
             AnomalyKind::CannotRestart => "cannot restart",
+            AnomalyKind::OrchestratorKill => "is killed by its orchestrator",
             _ => "crashes",
         },
         Guarantee::Durability => "loses acknowledged writes",

@@ -13,6 +13,8 @@ use crate::text::{duration, list, titles};
 
 pub(crate) const CLIENT_RETRIES: &str = "The driver's own retries and failover were on, so the result is about the \
     store and the driver together.";
+pub(crate) const THROUGH_SERVICE: &str = "Through the Service, a member that had restarted was asked only if that led to it. An \
+    operation's node is then the member on whose host its client stood, which need not have served it.";
 const REGULAR_READS: &str = "Reads are only regular: each sees every write that had been acknowledged, but two \
     may disagree about an unfinished write, or about the order of overlapping ones.";
 
@@ -38,11 +40,12 @@ impl Report<'_> {
         Some(format!(" from the {} fault at {} on", probe.fault, duration(probe.begin.time)))
     }
 
-    /// Says that the clients have retried, and which declined faults were injected all the same.
+    /// Says that the clients have retried or gone through a Service, and which declined faults were injected all the same.
     pub(crate) fn usage_sentences(&self) -> Vec<String> {
         let system = &self.run.plan.system;
         let mut sentences =
             Vec::from_iter(system.has_client_retries.then(|| CLIENT_RETRIES.to_owned()));
+        sentences.extend(system.service.as_ref().map(|_| THROUGH_SERVICE.into()));
         for (kind, reason) in &system.declined_faults {
             if self.faults.iter().any(|fault| fault.fault == *kind) {
                 sentences.push(format!(

@@ -334,6 +334,13 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
             "A service exited by itself, and no injected fault accounts for it.",
             CRASH,
         ),
+        Kind::OrchestratorKill => (
+            "kill{s} by the orchestrator",
+            "A member failed a probe, or its pod was evicted or deleted, and no injected fault accounts for it.",
+            advice(
+                "Compare the member's probes and limits with its log, and read the log of its operator.",
+            ),
+        ),
         Kind::CannotRestart => (
             "failed restart{s}",
             "A service did not start again on the data that it had written.",

@@ -32,6 +32,8 @@ pub enum JournalSource {
     Fault,
     /// A change in the nodes that report leading.
     Leader,
+    /// An action of the store's orchestrator.
+    Orchestrator,
     /// The death of a service.
     Death,
     /// An operation of the first witness.
@@ -69,7 +71,16 @@ impl Report<'_> {
                 });
             }
         };
-        for (time, text) in self.faults.iter().flat_map(|injection| steps(injection, window)) {
+        for dated in &self.timeline.orchestrator {
+            add(
+                dated.to_ns,
+                true,
+                JournalSource::Orchestrator,
+                text::orchestrator::describe(dated),
+            );
+        }
+        let recorded = self.faults.iter().filter(|injection| !injection.is_by_orchestrator());
+        for (time, text) in recorded.flat_map(|injection| steps(injection, window)) {
             add(time, false, JournalSource::Fault, text);
         }
         let mut polls = leadership(self.run.history);

@@ -6,7 +6,8 @@
 use deposed_analysis::{FailoverCost, Interval, Milestone, NEARBY, SECOND, Term};
 use deposed_core::Span;
 use deposed_core::scenario::Repair;
-use deposed_history::disturbance::Links;
+use deposed_history::disturbance::{ControlPlane, Links};
+use deposed_history::orchestrator::Action;
 use deposed_history::{Effect, Injection, leadership};
 
 use super::journal::{group_and_epoch, log_name};
@@ -18,6 +19,8 @@ const LOG_DISTANCE: u64 = 5 * SECOND;
 const QUOTE_CHARS_MAX: usize = 160;
 /// The number of repairs that get a sentence each.
 const REPAIRS_MAX: usize = 3;
+/// The same for the moves of a Service, and for the other actions of the orchestrator.
+const ACTIONS_MAX: usize = 4;
 
 /// The subject of a story.
 pub(crate) struct Episode<'r> {
@@ -115,6 +118,7 @@ impl Report<'_> {
             lines.extend(self.first_term(failover));
         }
         lines.extend(self.interventions(episode));
+        lines.extend(self.orchestration(episode));
         lines.extend(self.outage(episode));
         if let Some(failover) = episode.failover {
             lines.push(self.takeover(episode, failover));
@@ -150,7 +154,7 @@ impl Report<'_> {
         for fault in self.faults.iter().filter(|fault| !repairs.contains(fault)) {
             let followed =
                 healing.as_ref().filter(|healing| healing.id == fault.id).zip(fault.heal);
-            if followed.is_none() && episode.fault != Some(fault) {
+            if fault.is_by_orchestrator() || followed.is_none() && episode.fault != Some(fault) {
                 continue;
             }
             lines.push(StoryLine::new(fault.begin.time, self.strike(fault)));
@@ -185,6 +189,43 @@ impl Report<'_> {
         lines
     }
 
+    /// Tells what the orchestrator did from the episode's fault until the next, above all to the Service.
+    fn orchestration(&self, episode: &Episode<'_>) -> Vec<StoryLine> {
+        let settled = episode.failover.map_or(episode.time.from, |failover| failover.change.time);
+        let mut planned = self.faults.iter().filter(|fault| fault.caused_by().is_none());
+        let next = planned.find(|fault| fault.begin.time > settled);
+        let end = next.map_or(u64::MAX, |next| next.begin.time).min(episode.time.to);
+        let clients_service = self.run.plan.system.service.as_ref();
+        let (mut moves, mut labels, mut others) = (Vec::new(), Vec::new(), Vec::new());
+        for dated in &self.timeline.orchestrator {
+            let Ok(time) = u64::try_from(dated.to_ns) else { continue };
+            let lines = match &dated.action {
+                _ if !(episode.time.from..end).contains(&time) => continue,
+                Action::Routed { service, by, .. }
+                    if clients_service.map_or(by.is_some(), |own| own == service) =>
+                {
+                    &mut moves
+                }
+                Action::Labelled { .. } => &mut labels,
+                Action::Killed { .. } | Action::Wiped { .. } | Action::Placed { .. } => &mut others,
+                Action::Host { is_ready: false, .. } => &mut others,
+                // Under a fault that kills, the new process is held until the healing.
+                Action::Started { member, .. } if self.is_own_restart(member, time) => &mut others,
+                _ => continue,
+            };
+            if lines.len() < ACTIONS_MAX {
+                lines.push(StoryLine::new(time, text::orchestrator::describe(dated) + "."));
+            }
+        }
+        others.extend(if moves.is_empty() { labels } else { moves });
+        others
+    }
+
+    fn is_own_restart(&self, member: &str, time: u64) -> bool {
+        let mut outages = self.faults.iter().filter(|fault| fault.is_by_orchestrator());
+        outages.any(|outage| outage.nodes == [member] && Interval::of_fault(outage).to == time)
+    }
+
     /// Returns the terms of a failover's old leader.
     fn old_terms(&self, failover: &FailoverCost) -> impl DoubleEndedIterator<Item = &Term> {
         let old = &failover.change.from;
@@ -209,6 +250,8 @@ impl Report<'_> {
             format!("deposed runs [recover] on {nodes}")
         } else if hit.is_empty() {
             format!("The fault {} begins", injection.fault)
+        } else if let Some(what) = strike_on_control_plane(injection, &hit[0], &nodes) {
+            what
         } else if hit.iter().all(is_cut_off) {
             format!("{nodes} {verb} cut off from the other nodes")
         } else if injection
@@ -431,4 +474,23 @@ impl Report<'_> {
         }
         quotes.into_iter()
     }
+}
+
+/// Describes a fault on the hosts of some `nodes` or on their orchestrator, by its effect on the `first`.
+fn strike_on_control_plane(injection: &Injection, first: &str, nodes: &str) -> Option<String> {
+    let effect = injection.disturbance_on(first);
+    let hosts = if first == nodes { "The host" } else { "Each host" };
+    Some(match effect.control_plane {
+        ControlPlane::Intact | ControlPlane::CutOff => return None,
+        ControlPlane::HostCutOff if effect.links == Links::Intact => {
+            format!("{hosts} of {nodes} is cut off from the API server")
+        }
+        ControlPlane::HostCutOff => {
+            format!("{hosts} of {nodes} is cut off from the other hosts and the API server")
+        }
+        ControlPlane::ApiServerPaused => "The API server is paused".into(),
+        ControlPlane::ApiServerSlow => "The API server is slowed down".into(),
+        ControlPlane::OperatorPaused => "The operator is paused".into(),
+        ControlPlane::OperatorSlow => "The operator is slowed down".into(),
+    })
 }

@@ -2,7 +2,7 @@
 
 use deposed_analysis::Interval;
 use deposed_checkers::{Anomaly, Edge, EdgeKind};
-use deposed_history::{Call, History, Outcome, Position, Process};
+use deposed_history::{Call, History, Outcome, Position, Process, Server};
 
 use super::Report;
 use crate::text::{self, operation};
@@ -73,12 +73,11 @@ impl<'a> Witness<'a> {
                 let process = operation::process_name(history.op(at).process());
                 (process, operation::describe(history, &op, anomaly.key.is_none()))
             });
-            let node = history.op(op.invocation()).node();
             Member {
                 op,
                 name: anomaly.name_of(at).unwrap_or(format!("op {}", history.op(at).index())),
                 actor,
-                place: node.map_or(String::new(), |node| format!(" on {node}")),
+                place: place(history, &op),
                 description,
                 offending: offending.contains(&at),
             }
@@ -175,4 +174,16 @@ pub(crate) fn abridge(mut lines: Vec<String>, max: usize) -> Vec<String> {
         lines.splice(max / 2..lines.len() - max / 2, [note]);
     }
     lines.iter().map(|line| text::cut(line, 400)).collect()
+}
+
+/// Says where an operation went: ` on n1`. Through a Service, only its reply can tell who served it.
+fn place(history: &History, call: &Call) -> String {
+    let Some(node) = history.op(call.invocation()).node() else { return String::new() };
+    if history.header().service.is_none() {
+        return format!(" on {node}");
+    }
+    match Server::of(history.op(call.last_event())) {
+        Some(server) => format!(" served by {}", server.node),
+        None => format!(" on {node}'s host"),
+    }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use deposed_analysis::{Healing, acts_as};
 use deposed_core::scenario::Repair;
 use deposed_core::{FaultFamily, FaultSpec, Target};
+use deposed_history::orchestrator::Outage;
 use deposed_history::{Build, Evidence, Injection};
 
 use super::{cut, list};
@@ -136,6 +137,13 @@ pub(crate) fn participle(injections: &[&Injection]) -> Option<&'static str> {
         "repair" => "restarted by deposed",
         "fence" => "fenced",
         "shutdown" => "shut down by the store",
+        "probe-kill" => "killed after a failed probe",
+        "eviction" => "evicted",
+        "deletion" => "stopped by the orchestrator",
+        Outage::RESTART => "down until the orchestrator's restart",
+        "api-partition" | "host-api-partition" => "cut off from the API server",
+        "host-partition" => "partitioned",
+        "delete-pod" => "deleted",
         "supervisor" => "left without a supervisor",
         _ => return None,
     };

@@ -2,6 +2,7 @@
 
 pub(crate) mod fault;
 pub(crate) mod operation;
+pub(crate) mod orchestrator;
 
 use chrono::{DateTime, Utc};
 use deposed_analysis::Impact;

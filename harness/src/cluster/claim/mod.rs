@@ -45,6 +45,23 @@ pub(crate) struct Claim {
     _renewal: JoinSet<()>,
 }
 
+/// A handle on a [`Claim`], for commands to an orchestrator, which pass through no agent.
+pub(crate) struct ClaimCheck(Arc<Standing>);
+
+impl ClaimCheck {
+    /// Fails unless the claim has been confirmed a moment ago.
+    pub(crate) async fn ensure_confirmed(&self) -> anyhow::Result<()> {
+        if !self.0.is_confirmed() {
+            self.0.renew().await?;
+        }
+        anyhow::ensure!(
+            self.0.is_confirmed(),
+            "no host confirms that this run still has its claim"
+        );
+        Ok(())
+    }
+}
+
 /// The reason why a cluster could not be claimed.
 #[derive(Debug)]
 pub(crate) enum Unclaimed {
@@ -127,6 +144,10 @@ impl Claim {
 
     pub(crate) const fn claimant(&self) -> &Claimant {
         &self.claimant
+    }
+
+    pub(crate) fn check(&self) -> ClaimCheck {
+        ClaimCheck(Arc::clone(&self.standing))
     }
 
     /// Returns clients that act only while the claim stands.

@@ -59,6 +59,10 @@ impl Remote for ClaimedRemote {
         self.unclaimed().machine_control().map(|_| self as &dyn MachineControl)
     }
 
+    fn channel_command(&self) -> Option<&str> {
+        self.unclaimed().channel_command()
+    }
+
     async fn send(&self, call: Call) -> Result<Box<RawValue>, RemoteError> {
         self.standing.send(self.index, call).await
     }

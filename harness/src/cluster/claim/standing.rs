@@ -120,6 +120,7 @@ impl Standing {
             body: to_raw_value(&self.renewal()).expect("it is only a text"),
             input: Vec::new(),
             token: None,
+            member: None,
             time_limit,
             is_idempotent: true,
         };

@@ -21,7 +21,8 @@ pub(super) async fn check(cx: &FaultContext, nemeses: &Nemeses) -> Vec<Diagnosis
     let mut faults = Vec::new();
     // These two need a real store, and of a node only what `stop` does.
     let left_out = [UPGRADE_FAULT, MEMBERSHIP_FAULT];
-    for kind in nemeses.kinds().iter().filter(|kind| !left_out.contains(&&*kind.name)) {
+    let on_nodes = nemeses.kinds().iter().filter(|kind| !kind.abilities.needs_orchestrator);
+    for kind in on_nodes.filter(|kind| !left_out.contains(&&*kind.name)) {
         faults.push((&*kind.name, obstacle(FaultSpec::new(&kind.name)).await.is_none()));
     }
     let mut diagnoses = Vec::new();

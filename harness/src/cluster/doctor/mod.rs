@@ -37,7 +37,7 @@ pub async fn examine(
         match remote {
             Ok(remote) => {
                 let key = remote.fingerprint().map_or_else(String::new, |key| format!(", {key}"));
-                diagnoses.push(diagnosis(format!("{}{key}", spec.ssh)));
+                diagnoses.push(diagnosis(format!("{}{key}", spec.route())));
                 remotes.push(Arc::new(remote));
             }
             Err(error) => diagnoses.push(diagnosis(error.to_string()).fail("")),

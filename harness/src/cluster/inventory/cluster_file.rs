@@ -28,13 +28,21 @@ pub(super) fn parse(text: &str, path: &Path) -> Result<Settings, String> {
         format!("{} {key}: {reason}", at(error.inner()))
     })?;
 
-    let addresses = [&file.name, &file.addr, &file.ssh_addr, &file.client_addr];
+    let individual = [&file.name, &file.addr, &file.ssh_addr, &file.client_addr, &file.command];
+    let mut commands = file.nodes.iter().filter_map(|node| node.command.as_ref());
     let has_two_proxies =
         |table: &Settings| table.proxy_jump.is_some() && table.proxy_command.is_some();
-    let mistake = if addresses.into_iter().any(Option::is_some) {
-        "`name`, `addr`, `ssh_addr` and `client_addr` belong in a [[nodes]] table"
+    let mistake = if individual.into_iter().any(Option::is_some) {
+        "`name`, `addr`, `ssh_addr`, `client_addr` and `command` belong in a [[nodes]] table"
+    } else if commands.any(|command| command.trim().is_empty()) {
+        "`command` is empty: give one such as `docker exec -i NAME`, or leave it out to use SSH"
     } else if has_two_proxies(&file) || file.nodes.iter().any(has_two_proxies) {
         "set `proxy_jump` or `proxy_command`, not both"
+    } else if file.nodes.iter().any(|node| node.orchestrator.is_some()) {
+        "a cluster has one [orchestrator], which does not belong in a [[nodes]] table"
+    } else if file.orchestrator.as_ref().is_some_and(|access| access.context.trim().is_empty()) {
+        "[orchestrator] needs `context`, since deposed never takes the current one: see `kubectl config \
+         get-contexts`, `docker context ls` or `podman system connection list`"
     } else if file.nodes.is_empty() || file.nodes.iter().any(|node| !node.nodes.is_empty()) {
         "add one [[nodes]] table for each node"
     } else {
@@ -74,6 +82,10 @@ mod tests {
             ("[[nodes]]\nport = 99999", "c.toml:2 nodes[0].port: invalid value"),
             ("[[nodes]]\nsudo = 'maybe'", "c.toml:2 nodes[0].sudo: unknown variant `maybe`"),
             ("[[nodes]]\nhost = 'n1'", "c.toml:2 nodes[0].host: unknown setting `host`"),
+            ("[orchestrator]\nallow = []", "c.toml: [orchestrator] needs `context`"),
+            ("[orchestrator]\nallow = ['all']", "c.toml:2 orchestrator.allow[0]: unknown variant"),
+            ("[[nodes]]\norchestrator.context = 'a'", "c.toml: a cluster has one [orchestrator]"),
+            ("[[nodes]]\ncommand = ' '", "c.toml: `command` is empty"),
             ("addr = 'n1'", "c.toml: `name`, `addr`"),
             ("[[nodes]]\nproxy_jump = 'a'\nproxy_command = 'b'", "c.toml: set `proxy_jump` or"),
             ("user = 'ada'", "c.toml: add one [[nodes]] table"),

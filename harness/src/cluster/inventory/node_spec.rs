@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::ValueEnum;
-use deposed_core::Node;
+use deposed_core::{Node, OrchestratorAccess};
 use serde::Deserialize;
 
 use super::Secret;
@@ -126,6 +126,8 @@ pub struct NodeSpec {
     pub node: Node,
     /// The node's SSH server.
     pub ssh: SshHost,
+    /// A shell command that runs its last argument on the node as root. It replaces SSH and sudo.
+    pub command: Option<String>,
     /// Whether to use sudo.
     pub sudo: Sudo,
     /// The sudo password. Defaults to the login password.
@@ -136,9 +138,16 @@ pub struct NodeSpec {
     pub power: Option<PowerCommands>,
     /// The control socket of the lab that the node belongs to.
     pub lab_socket: Option<PathBuf>,
+    /// The orchestrator of the containers on the node. All nodes of a cluster have the same.
+    pub orchestrator: Option<OrchestratorAccess>,
 }
 
 impl NodeSpec {
+    /// Describes the way to the node for messages. A command is not quoted, since it may contain credentials.
+    pub fn route(&self) -> String {
+        if self.command.is_some() { "its `command`".into() } else { self.ssh.to_string() }
+    }
+
     /// Creates a spec for `root@addr:22`, without credentials or known hosts.
     pub fn new(name: impl Into<Arc<str>>, addr: IpAddr) -> Self {
         let host = addr.to_string();
@@ -146,11 +155,13 @@ impl NodeSpec {
         Self {
             node: Node::new(name, addr),
             ssh: SshHost { host, port: SshHost::PORT, user, ..SshHost::default() },
+            command: None,
             sudo: Sudo::Auto,
             sudo_password: None,
             clock: ClockOwner::Shared,
             power: None,
             lab_socket: None,
+            orchestrator: None,
         }
     }
 }

@@ -125,10 +125,12 @@ impl Resolver<'_> {
                 ..Node::new(name, addr)
             },
             ssh,
+            command: settings.command,
             sudo: settings.sudo.unwrap_or_default(),
             clock: settings.clock.unwrap_or_default(),
             power: settings.power,
             lab_socket: settings.lab_socket,
+            orchestrator: settings.orchestrator,
         })
     }
 

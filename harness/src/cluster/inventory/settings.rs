@@ -3,6 +3,8 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use deposed_core::OrchestratorAccess;
+
 use super::{ClockOwner, HostKeyPolicy, PowerCommands, SecretSource, Sudo};
 
 /// The value of `ssh_config` that ignores OpenSSH's configuration.
@@ -23,6 +25,8 @@ pub(super) struct Settings {
     pub(super) ssh_addr: Option<String>,
     /// The node's address for clients. The default is `addr`.
     pub(super) client_addr: Option<String>,
+    /// A command that runs its last argument on the node, in place of SSH.
+    pub(super) command: Option<String>,
     /// The SSH login. The default is `root`.
     pub(super) user: Option<String>,
     /// The SSH port.
@@ -59,6 +63,8 @@ pub(super) struct Settings {
     pub(super) spare_addr: Option<IpAddr>,
     /// The control socket of the node's lab. `deposed lab up` sets it.
     pub(super) lab_socket: Option<PathBuf>,
+    /// The orchestrator that runs containers on the nodes.
+    pub(super) orchestrator: Option<OrchestratorAccess>,
 }
 
 impl Settings {
@@ -89,6 +95,7 @@ impl Settings {
             interface: self.interface.or(below.interface),
             spare_addr: self.spare_addr.or(below.spare_addr),
             lab_socket: self.lab_socket.or(below.lab_socket),
+            orchestrator: below.orchestrator,
             ..self
         }
     }
@@ -103,6 +110,13 @@ impl Settings {
             .ssh_config
             .map(|file| if file.as_os_str() == NO_SSH_CONFIG { file } else { path(file) });
         self.lab_socket = self.lab_socket.map(path);
+        if let Some(OrchestratorAccess { kubeconfig, program, .. }) = &mut self.orchestrator {
+            // The commands that use them run in the description's directory.
+            for file in [kubeconfig, program].into_iter().flatten() {
+                let mapped = path(std::mem::take(file));
+                *file = std::path::absolute(&mapped).unwrap_or(mapped);
+            }
+        }
         for secret in [&mut self.key_passphrase, &mut self.password, &mut self.sudo_password] {
             if let Some(SecretSource::File(file)) = secret {
                 *file = path(std::mem::take(file));

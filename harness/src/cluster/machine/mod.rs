@@ -17,7 +17,7 @@ pub fn machine_control(spec: &NodeSpec) -> Option<Box<dyn MachineControl>> {
 
 /// Returns whether a node's SSH server does not even greet, as when its machine is off or hangs.
 pub(crate) async fn is_dark(spec: &NodeSpec) -> bool {
-    !super::ssh::responds(&spec.ssh).await
+    !super::ssh::responds(spec).await
 }
 
 /// Switches a machine that does not answer off and on again, if it has power commands.

@@ -99,7 +99,7 @@ impl MachineControl for PowerControl {
         *self.outage.lock().await = Some(boot_id);
         self.run("power off", &self.commands.off).await?;
         let start = Instant::now();
-        while ssh::responds(&self.spec.ssh).await {
+        while ssh::responds(&self.spec).await {
             if start.elapsed() > COMMAND_TIMEOUT {
                 let reason = "SSH still responds; does `power.off` address the right machine?";
                 return Err(self.error("power off", reason));
@@ -124,7 +124,7 @@ impl MachineControl for PowerControl {
 
     async fn release(&self) -> Result<(), MachineError> {
         let mut outage = self.outage.lock().await;
-        if outage.is_none() && ssh::responds(&self.spec.ssh).await {
+        if outage.is_none() && ssh::responds(&self.spec).await {
             return Ok(());
         }
         let boot_id = self.power_on().await?;

@@ -1,4 +1,4 @@
-//! Starting the agent on a new SSH channel: through sudo if need be, and after uploading it if it is missing.
+//! Starting the agent on a new channel: through sudo if need be, and after uploading it if it is missing.
 //!
 //! This is the only script of deposed's own that a node runs, apart from that for the package manager.
 
@@ -40,13 +40,13 @@ fn prompt(token: &str) -> String {
     format!("sudo-{token}:")
 }
 
-/// Takes a stream that runs [`Launch::command`] to the point where the agent is at its other end.
-pub(super) fn start_agent(
-    stream: &mut (impl Read + Write),
-    token: &str,
-    launch: &Launch,
-    user: &str,
-) -> Result<(), ConnectError> {
+/// Returns a random word, which tells the shell's answers from other output.
+pub(super) fn new_token() -> String {
+    format!("{:032x}", rand::random::<u128>())
+}
+
+/// Takes a stream that leads to a shell to the point where the agent is at its other end.
+pub(super) fn run_agent(stream: &mut (impl Read + Write), token: &str) -> Result<(), ConnectError> {
     // The agent rewrites code and registers of the store's processes, which untried code must not do.
     if AGENT_ARCH != "x86_64" {
         return Err(ConnectError::Permanent(format!(
@@ -54,7 +54,6 @@ pub(super) fn start_agent(
              x86-64. `deposed check` needs no agent"
         )));
     }
-    await_shell(stream, token, launch, user)?;
     stream.write_all(script(token).as_bytes())?;
     loop {
         let (said, _) =
@@ -104,7 +103,7 @@ exec $agent serve
 }
 
 /// Waits for the shell's first line, answering sudo's prompt once.
-fn await_shell(
+pub(super) fn await_shell(
     stream: &mut (impl Read + Write),
     token: &str,
     launch: &Launch,
@@ -152,7 +151,7 @@ fn no_shell(user: &str, launch: &Launch, message: &str) -> String {
 
 /// Reads up to the first of some endings, and not a byte further. Returns the text before it, and which
 /// ending it was. An error has the text so far, and the cause unless that is the end of the stream.
-fn read_until(
+pub(super) fn read_until(
     stream: &mut impl Read,
     endings: &[&str],
 ) -> Result<(String, usize), (String, Option<io::Error>)> {

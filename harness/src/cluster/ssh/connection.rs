@@ -4,10 +4,9 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
-use rand::RngExt;
 use ssh2::{Channel, ExtendedData, Session};
 
-use super::bootstrap::{Launch, start_agent};
+use super::bootstrap::{Launch, await_shell, new_token, run_agent};
 use super::error::ConnectError;
 use super::host_key::Fingerprint;
 use super::transport::{Transport, set_deadline};
@@ -58,9 +57,10 @@ pub(super) fn open(
     // Errors from sudo or the login shell arrive on stderr. The agent writes there only when it fails.
     stream.channel.handle_extended_data(ExtendedData::Merge)?;
     let launch = launch(spec);
-    let token = format!("{:032x}", rand::rng().random::<u128>());
+    let token = new_token();
     stream.channel.exec(&launch.command(&token))?;
-    start_agent(&mut stream, &token, &launch, &spec.ssh.user)?;
+    await_shell(&mut stream, &token, &launch, &spec.ssh.user)?;
+    run_agent(&mut stream, &token)?;
     let (near, far) = UnixStream::pair()?;
     stream.transport.relay_in_background(&stream.session, stream.channel, far)?;
     Ok((near, fingerprint))

@@ -44,7 +44,8 @@ impl From<ssh2::Error> for ConnectError {
 impl From<io::Error> for ConnectError {
     fn from(error: io::Error) -> Self {
         match error.kind() {
-            io::ErrorKind::TimedOut => Self::TimedOut,
+            // A socket's own timeout is `WouldBlock`.
+            io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock => Self::TimedOut,
             _ => Self::Permanent(error.to_string()),
         }
     }

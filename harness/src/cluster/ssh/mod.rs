@@ -1,4 +1,4 @@
-//! The connection to a node's agent over SSH, on libssh2.
+//! The connection to a node's agent over SSH, on libssh2, or else through a command of the user's.
 //!
 //! An [`SshRemote`] has one session with one channel, on which the agent runs. A thread relays between
 //! that channel and the socket of an [`AgentRemote`](deposed_core::AgentRemote).
@@ -7,6 +7,7 @@
 //! keepalive, and its channels are dropped only after the socket has been shut down.
 
 mod bootstrap;
+mod command;
 mod connection;
 mod error;
 mod host_key;
@@ -17,4 +18,4 @@ mod transport;
 
 pub use host_key::Fingerprint;
 pub use remote::SshRemote;
-pub(super) use transport::responds;
+pub(super) use remote::responds;

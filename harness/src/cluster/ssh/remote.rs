@@ -10,9 +10,9 @@ use deposed_core::{AgentRemote, Call, MachineControl, Node, Remote, RemoteError,
 use rand::RngExt;
 use serde_json::value::RawValue;
 
-use super::connection;
 use super::error::ConnectError;
 use super::host_key::Fingerprint;
+use super::{command, connection, transport};
 use crate::cluster::inventory::NodeSpec;
 use crate::cluster::machine_control;
 
@@ -21,7 +21,18 @@ const CONNECT_TIME: Duration = Duration::from_secs(20);
 /// The number of attempts for a login that the server drops.
 const LOGINS_MAX: u32 = 8;
 
-/// The agent of one node, behind one SSH channel. Dropping it closes the connection.
+/// Returns whether a node's SSH server greets, or its command gives a shell, within a few seconds.
+pub(crate) async fn responds(spec: &NodeSpec) -> bool {
+    let spec = spec.clone();
+    let within = Duration::from_secs(5);
+    let check = move || match &spec.command {
+        Some(command) => command::responds(command, within),
+        None => transport::responds(&spec.ssh, within),
+    };
+    tokio::task::spawn_blocking(check).await.unwrap_or(false)
+}
+
+/// The agent of one node, behind one SSH channel or its `command`. Dropping it closes the connection.
 pub struct SshRemote {
     agent: AgentRemote,
     login: Arc<Login>,
@@ -64,6 +75,16 @@ impl Remote for SshRemote {
         self.agent.machine_control()
     }
 
+    fn channel_command(&self) -> Option<&str> {
+        let spec = &self.login.spec;
+        match &spec.ssh.proxy {
+            Some(crate::cluster::inventory::Proxy::Command(proxy)) if proxy.contains("kubectl") => {
+                Some(proxy)
+            }
+            _ => spec.command.as_deref(),
+        }
+    }
+
     async fn send(&self, call: Call) -> Result<Box<RawValue>, RemoteError> {
         self.agent.send(call).await
     }
@@ -73,7 +94,7 @@ impl Remote for SshRemote {
     }
 }
 
-/// The way to a node's agent through its SSH server.
+/// The way to a node's agent through its SSH server or its command.
 struct Login {
     spec: NodeSpec,
     fingerprint: Mutex<Option<Fingerprint>>,
@@ -81,11 +102,14 @@ struct Login {
 
 impl Transport for Login {
     fn address(&self) -> String {
-        self.spec.ssh.to_string()
+        self.spec.route()
     }
 
     /// Tries again where a busy server drops logins.
     fn open(&self) -> Result<UnixStream, String> {
+        if let Some(command) = &self.spec.command {
+            return command::open(command, CONNECT_TIME);
+        }
         let deadline = Instant::now() + CONNECT_TIME;
         let mut last_reason = String::new();
         for attempt in 0..LOGINS_MAX {

@@ -5,6 +5,7 @@
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::linux::net::TcpStreamExt;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command};
@@ -130,16 +131,13 @@ pub(super) fn set_deadline(session: &Session, deadline: Instant) -> io::Result<(
     Ok(())
 }
 
-/// Returns whether an SSH server sends its banner within a few seconds. Does not log in to it.
-pub(crate) async fn responds(host: &SshHost) -> bool {
-    let host = host.clone();
-    let check = move || {
-        Transport::open(&host, Instant::now() + Duration::from_secs(5)).is_ok_and(|transport| {
-            let _ = poll(&mut [PollFd::new(transport.socket.as_fd(), PollFlags::POLLIN)], 5000u16);
-            transport.peek() == Ok(1)
-        })
-    };
-    tokio::task::spawn_blocking(check).await.unwrap_or(false)
+/// Returns whether an SSH server sends its banner `within` that time. Does not log in to it.
+pub(super) fn responds(host: &SshHost, within: Duration) -> bool {
+    Transport::open(host, Instant::now() + within).is_ok_and(|transport| {
+        let timeout = PollTimeout::try_from(within).unwrap_or(PollTimeout::MAX);
+        let _ = poll(&mut [PollFd::new(transport.socket.as_fd(), PollFlags::POLLIN)], timeout);
+        transport.peek() == Ok(1)
+    })
 }
 
 /// Fails when less than a millisecond is left, since libssh2 takes 0 to mean no timeout.
@@ -199,9 +197,15 @@ fn relay(channel: &mut Channel, remote: &OwnedFd, mut local: &UnixStream) -> io:
     let mut outgoing = Vec::new();
     let mut incoming = Vec::new();
     let mut buffer = vec![0; 32 << 10];
+    let socket = TcpStream::from(remote.try_clone()?);
     loop {
         let sent = copy_some(&mut local, channel, &mut outgoing, &mut buffer)?;
         let received = copy_some(channel, &mut local, &mut incoming, &mut buffer)?;
+        if received {
+            // Without a terminal, sshd holds a small reply back until the last is acknowledged, which
+            // would take 40 ms. This fails behind a proxy, whose socket is not TCP.
+            let _ = socket.set_quickack(true);
+        }
         if sent || received {
             continue;
         }

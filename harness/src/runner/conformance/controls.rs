@@ -117,7 +117,10 @@ impl Controls<'_> {
     /// With a node down, its client must fail or name another server.
     async fn client(&self) -> Outcome {
         let system = &self.subject.deployment.system;
-        let marker = self.subject.marker().filter(|_| self.may_inject)?;
+        // Through a Service, nothing is taken for the work of a member that the reply does not name.
+        let has_service =
+            system.info().containers.as_ref().is_some_and(|own| own.service.is_some());
+        let marker = self.subject.marker().filter(|_| self.may_inject && !has_service)?;
         let absence = self.subject.absence(1)?;
         // Without a failover, a driver that routes goes on at once.
         let node =
@@ -204,7 +207,9 @@ impl Controls<'_> {
 
     /// With every `data` emptied, the data must be gone.
     async fn data(&self) -> Outcome {
-        if self.subject.deployment.system.info().attached {
+        let info = self.subject.deployment.system.info();
+        // A container's volumes are its orchestrator's, and are never emptied.
+        if info.attached || info.containers.is_some() {
             return None;
         }
         let Some(marker) = self.subject.marker() else {

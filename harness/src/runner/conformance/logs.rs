@@ -17,8 +17,10 @@ const ERROR: &str = r#"(?i)\b(error|err|fatal|panic|severe|\w*exception|tracebac
 pub(super) async fn read(Deployment { cluster, system }: &Deployment) -> BTreeMap<String, String> {
     on_each(cluster, |remote| async move {
         let services = system.services(remote.node());
-        let paths =
-            services.iter().flat_map(|one| one.logs.iter().cloned().chain([one.log_file()]));
+        // The logs in a container are merged into its service's file.
+        let others =
+            services.iter().filter(|one| !one.is_container).flat_map(|one| one.logs.clone());
+        let paths = others.chain(services.iter().map(|one| one.log_file()));
         let files =
             remote.ask(FileQuery { patterns: paths.collect(), ..FileQuery::default() }).await;
         let mut text = String::new();

@@ -20,8 +20,8 @@ use std::time::Duration;
 use anyhow::anyhow;
 use deposed_checkers::Guarantees;
 use deposed_core::{
-    ClientFactory, CustomFault, Instrument, Node, Primary, Remote, StateDetail, StateSource,
-    SystemError,
+    ClientFactory, Cluster, CustomFault, Instrument, Node, Primary, Remote, StateDetail,
+    StateSource, SystemError,
 };
 use deposed_nemeses::{heal_all, perform_action, release_nodes};
 pub use steps::{ConformanceScope, ConformanceStep};
@@ -32,7 +32,7 @@ use self::controls::Controls;
 use self::faults::Absence;
 use self::outage::Rehearsal;
 use self::steps::Checklist;
-use super::deployment::{Deployment, all, connect, on_each};
+use super::deployment::{Deployment, all, connect};
 use crate::Failure;
 use crate::cluster::claim::{Claim, claimant};
 use crate::cluster::inventory::NodeSpec;
@@ -120,9 +120,8 @@ struct Subject {
 }
 
 impl Subject {
-    fn new(test: &Test, claim: &Claim) -> Self {
-        let deployment =
-            Deployment { cluster: claim.cluster().clone(), system: Arc::clone(&test.system) };
+    fn new(test: &Test, cluster: Cluster, claim: &Claim) -> Self {
+        let deployment = Deployment { cluster, system: Arc::clone(&test.system) };
         let clients = claim.guard(Arc::new(deployment.clone()));
         Self {
             deployment,
@@ -200,13 +199,18 @@ pub async fn check_conformance(
     show: &(dyn Fn(&ConformanceCheck) + Sync),
 ) -> Result<Conformance, Failure> {
     with_claim(test, nodes, events, async |claim| {
-        let subject = Subject::new(test, claim);
-        let deployment = subject.deployment.clone();
+        let deployment = Deployment::new(test, nodes, claim)?;
+        let subject = Subject::new(test, deployment.cluster.clone(), claim);
         deployment.preflight(events).await?;
         let mut list = Checklist::new(test, scope, show);
         let check = try_steps(test, &subject, &mut list, events);
         if interrupt.unless(InterruptLevel::Stop, check).await.is_none() {
             list.add("check", Err("interrupted".into()));
+        }
+        if let Some(orchestrator) = deployment.cluster.orchestrator()
+            && let Some(stray) = orchestrator.stray_member().borrow().as_ref()
+        {
+            list.add("hosts", Err(stray.to_string()));
         }
         let mut conformance = Conformance::of(list.take(), test, &deployment).await;
         list.add("teardown", tear_down(&deployment, events).await.map(|()| String::new()));
@@ -238,15 +242,15 @@ async fn with_claim<T>(
 }
 
 async fn tear_down(
-    Deployment { cluster, system }: &Deployment,
+    deployment @ Deployment { cluster, .. }: &Deployment,
     events: &Events,
 ) -> Result<(), String> {
     events.working("tearing down");
     // A step that was interrupted may have left its fault.
     let healed = all(heal_all(cluster).await.into_values());
-    let removed = all(on_each(cluster, |remote| system.teardown(remote)).await.into_values());
+    let removed = deployment.tear_down().await;
     release_nodes(cluster).await;
-    healed.and(removed).map(drop).map_err(|error| error.to_string())
+    healed.and(removed).map_err(|error| error.to_string())
 }
 
 async fn try_steps(test: &Test, subject: &Subject, list: &mut Checklist<'_>, events: &Events) {
@@ -359,7 +363,11 @@ async fn try_operation(operation: &CustomFault, subject: &Subject) -> Result<Str
 /// Returns whether the store is set up.
 async fn try_setup(deployment: &Deployment, list: &mut Checklist<'_>, events: &Events) -> bool {
     events.working(format!("starting {}", deployment.system.name()));
-    let result = deployment.setup(events).await.map_err(|error| error.to_string());
+    let setup = async {
+        deployment.bring_up(events).await?;
+        deployment.setup(events).await
+    };
+    let result = setup.await.map_err(|error| error.to_string());
     list.add("setup", result.map(|()| "all services are ready".into()))
 }
 

@@ -289,7 +289,8 @@ impl<'a> Rehearsal<'a> {
         const UNPROVEN: &str = "[recover] was not seen to end an outage";
         let Deployment { cluster, system } = &self.subject.deployment;
         let procedure = system.recovery_procedure().filter(|_| !self.has_needed_operator)?;
-        if system.info().attached {
+        // An orchestrator would start the services again.
+        if system.info().attached || cluster.orchestrator().is_some() {
             self.events.warn(format!("{UNPROVEN}, and was not run"));
             return None;
         }

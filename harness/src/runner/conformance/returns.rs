@@ -61,7 +61,8 @@ fn applies(way: Return, remote: &dyn Remote, subject: &Subject, events: &Events)
     let system = &subject.deployment.system;
     let membership = system.membership();
     let replicas = subject.replicas().len();
-    let may_lose_disk = subject.guarantees.tolerates_lost_disks.count.among(replicas) > 0;
+    let may_lose_disk = subject.guarantees.tolerates_lost_disks.count.among(replicas) > 0
+        && system.info().containers.is_none();
     let (kind, is_declared) = match way {
         Return::Restart => return subject.absence(1) == Some(Absence::Kill),
         Return::Wipe => {

@@ -11,6 +11,7 @@ use crate::cluster::inventory::NodeSpec;
 use crate::event::Events;
 use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::plan::Test;
+use crate::runner::deployment::Deployment;
 
 /// Tries the client of `first`, and then that of each test that `next_edit` returns, until it is interrupted.
 /// The store is set up anew only if an edit concerns it. Each step goes to `show` as it ends, and each whole try
@@ -28,16 +29,16 @@ pub async fn watch_client(
     mut conclude: impl FnMut(Conformance),
 ) -> Result<(), Failure> {
     with_claim(first, nodes, events, async |claim| {
-        let cluster = claim.cluster();
-        let deploy = |test: &Test| Subject::new(test, claim).deployment;
         let mut test = first.clone();
-        deploy(&test).preflight(events).await?;
+        let mut running = Deployment::new(&test, nodes, claim)?;
+        running.preflight(events).await?;
         let attempts = async {
             // The number of tries on the store that is running, if one is.
             let mut round = None;
             loop {
-                let subject = Subject::new(&test, claim);
+                let subject = Subject::new(&test, running.cluster.clone(), claim);
                 let deployment = &subject.deployment;
+                let cluster = &deployment.cluster;
                 let mut list = Checklist::new(&test, ConformanceScope::Client, show);
                 if round.is_none() {
                     round = try_setup(deployment, &mut list, events).await.then_some(0);
@@ -54,14 +55,19 @@ pub async fn watch_client(
                         .await
                         .map_err(|error| anyhow::anyhow!(error))
                         .map_err(Failure::infrastructure)?;
-                    deploy(&edited).preflight(events).await?;
+                    running = Deployment::new(&edited, nodes, claim)?;
+                    running.preflight(events).await?;
+                } else if cluster.orchestrator().is_some() {
+                    // The new clients learn here where the members are.
+                    running.system = edited.system.clone();
+                    running.check_nodes(events).await?;
                 }
                 test = edited;
             }
         };
         let ended: Option<Result<(), Failure>> =
             interrupt.unless(InterruptLevel::Stop, attempts).await;
-        let removed = tear_down(&deploy(&test), events).await;
+        let removed = tear_down(&running, events).await;
         ended.transpose()?;
         removed.map_err(|error| Failure::infrastructure(anyhow::anyhow!(error)))
     })
@@ -81,6 +87,7 @@ fn store_of(test: &Test, cluster: &Cluster) -> impl PartialEq + use<> {
     let system = &test.plan.system;
     (
         Vec::from_iter(cluster.nodes().map(of_node)),
+        test.system.info().containers.clone(),
         system.build.clone(),
         system.uploads_sha256.clone(),
     )

@@ -87,7 +87,12 @@ impl LogFiles {
     pub(super) fn new(services: &[Service]) -> Self {
         let mut files = Self {
             outputs: services.iter().map(Service::log_file).collect(),
-            patterns: services.iter().flat_map(|service| service.logs.clone()).collect(),
+            // The agent adds the files of a container to its output.
+            patterns: services
+                .iter()
+                .filter(|service| !service.is_container)
+                .flat_map(|service| service.logs.clone())
+                .collect(),
             cursors: Vec::new(),
             names: BTreeMap::new(),
             compressed: BTreeSet::new(),

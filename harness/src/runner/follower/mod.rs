@@ -2,6 +2,7 @@
 
 mod announcements;
 mod cpu;
+mod exits;
 mod files;
 mod machine;
 mod node;
@@ -105,6 +106,7 @@ impl Follower {
             let opens_logs = services.iter().any(|service| !service.logs.is_empty());
             let follower = NodeFollower::new(
                 remote.clone(),
+                cluster.orchestrator().cloned(),
                 services,
                 dir.path().into(),
                 redactor.clone(),
@@ -190,7 +192,7 @@ impl Follower {
                 all.cpu_waits.zip(cpu_waits).map(|(known, more)| [known, more].concat());
             all.machines.insert(name.clone(), node.machine.samples());
             all.logs.extend(node.logs.values().cloned());
-            all.deaths.extend(node.deaths.clone());
+            all.deaths.extend(node.all_deaths());
         }
         all.shift(-*self.start_ns.get_or_insert(self.epoch.elapsed().as_nanos() as i64));
         all

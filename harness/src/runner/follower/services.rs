@@ -25,7 +25,7 @@ impl Poll {
 pub(super) struct ServiceWatch {
     pub(super) service: Service,
     /// The fields that all of its deaths share.
-    template: Death,
+    pub(super) template: Death,
     running: bool,
     /// The live processes that have listened on a port of the service.
     servers: Vec<Process>,
@@ -45,6 +45,11 @@ impl ServiceWatch {
         };
         let (servers, boot) = Default::default();
         Self { service, template, running: false, servers, boot, exits: 0, pending: None }
+    }
+
+    /// Returns a watch of the same service that has seen nothing yet.
+    pub(super) fn fresh(&self) -> Self {
+        Self::new(&self.template.node, self.service.clone(), self.template.dependent)
     }
 
     /// Whether a death will be reported after the next poll.

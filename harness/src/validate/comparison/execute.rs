@@ -36,7 +36,7 @@ impl Comparison {
         let (comparison, targets) =
             self.plan(campaigns, &pool, &|design| Target::prepare(campaigns, design, &pool))?;
         let mut dir =
-            self.open(campaigns, &comparison, self.time(campaigns, &pool, &comparison))?;
+            self.open(campaigns, &comparison, self.time(campaigns, &pool, &comparison, &targets))?;
         let _lock = dir.lock()?;
         let manifest = &mut dir.manifest;
         manifest.direct(targets, Some(comparison.clone()))?;
@@ -51,7 +51,7 @@ impl Comparison {
             let results = comparison.results(&records[TRIALS]);
             ComparisonReport::new(results, &manifest.plan, manifest.clock.elapsed(), interrupted)
         };
-        let jobs = Jobs::PerCore(JOBS_PER_CORE);
+        let jobs = Jobs::PerCore(JOBS_PER_CORE, dir.manifest.plan.system.orchestrator);
         let stopped =
             run_with_status(engine, &mut dir, jobs, "comparing designs of", |dir, is_due| {
                 if is_due {
@@ -79,7 +79,7 @@ impl Comparison {
     /// Says how long the comparison takes, and lists what each design may do in each place.
     pub(crate) fn dry_run(&self, campaigns: &Campaigns, pool: &[Hosts]) -> Result<String, Failure> {
         let (comparison, targets) = self.preview(campaigns, pool)?;
-        let time = minutes(self.time(campaigns, pool, &comparison));
+        let time = minutes(self.time(campaigns, pool, &comparison, &targets));
         let mut text = format!("The comparison takes at most {time} minutes.\n");
         for (position, Target { test, .. }) in targets.iter().enumerate() {
             let name = deposed_core::visible(&comparison.layout.designs[position].name);
@@ -95,10 +95,15 @@ impl Comparison {
         Ok(text)
     }
 
-    fn time(&self, campaigns: &Campaigns, pool: &[Hosts], comparison: &ComparisonPlan) -> Duration {
-        self.budget.unwrap_or(
-            comparison.default_budget(campaigns.expected_jobs(pool, JOBS_PER_CORE as f64)),
-        )
+    fn time(
+        &self,
+        campaigns: &Campaigns,
+        pool: &[Hosts],
+        comparison: &ComparisonPlan,
+        targets: &[Target],
+    ) -> Duration {
+        let jobs = campaigns.expected_jobs(pool, JOBS_PER_CORE as f64, &targets[0].test.plan);
+        self.budget.unwrap_or(comparison.default_budget(jobs))
     }
 
     fn plan(

@@ -3,8 +3,10 @@
 use deposed_core::FaultFamily;
 use deposed_core::scenario::Condition;
 
+use deposed_history::disturbance::ControlPlane;
+
 use super::WARM_UP;
-use super::moves::weight;
+use super::moves::{Relation, Work, weight};
 use super::planner::Planner;
 use crate::campaign::trial::Topic;
 use crate::validate::baseline::{LongFault, Part};
@@ -36,29 +38,72 @@ pub(super) fn one_of(p: &mut Planner<'_>, suits: impl Fn(&LongFault) -> bool) ->
 
 /// Plays a long fault and the calm after it. Unless it `varies`, each family has its plainest fault.
 pub(super) fn play(p: &mut Planner<'_>, long: &LongFault, varies: bool) {
-    strike(p, long, varies);
+    strike(p, long, varies, false);
     end(p, long);
 }
 
 /// Plays a long fault, and holds it until the old leader has missed some writes. A failover may take longer than
 /// the store's timers suggest, and a fault that ends with it challenges little.
 pub(super) fn challenge(p: &mut Planner<'_>, long: &LongFault) {
-    strike(p, long, false);
+    strike(p, long, false, true);
     if long.target == TargetRule::LEADER {
         p.wait([Condition::Writes(WRITES_AFTER_FAILOVER)], p.failovers(2));
     }
     end(p, long);
 }
 
-fn strike(p: &mut Planner<'_>, long: &LongFault, varies: bool) {
+/// Plays one of the faults of an orchestrator. While the API server or the operator is away, the leader sometimes
+/// goes too, so that the failover is due when they return.
+pub(super) fn any_of_orchestrator(p: &mut Planner<'_>) {
+    let is_own = |fault: &UsableFault| fault.abilities.needs_orchestrator;
+    let targets = [TargetRule::LEADER, TargetRule::FOLLOWER, TargetRule::Default];
+    let all =
+        Vec::from_iter(targets.into_iter().flat_map(|target| super::moves::on(p, target, is_own)));
+    let describe = |&(fault, target): &(&UsableFault, _)| {
+        (fault.move_name(target), weight(target == TargetRule::LEADER))
+    };
+    let Some((fault, target)) = p.pick(Topic::Move, all, describe) else { return };
+    if fault.lingers() && p.coin() {
+        p.inject(fault, target);
+        super::moves::make(p, Relation::Overlap, Some(Work::Moment), |other, target| {
+            other.family.is_disruptive() && target == TargetRule::LEADER
+        });
+        p.sleep(p.timers.long());
+    } else {
+        of_orchestrator(p, fault, target);
+    }
+}
+
+/// Plays a fault of an orchestrator to its end, or for longer than every timer, and then the calm after it.
+pub(super) fn of_orchestrator<'a>(p: &mut Planner<'a>, fault: &'a UsableFault, target: TargetRule) {
+    p.sleep(WARM_UP);
+    p.aim_at(target);
+    let injection = p.inject(fault, target);
+    if fault.is_event {
+        p.await_replacement(&injection);
+    } else {
+        p.sleep(p.timers.long());
+        p.await_progress();
+    }
+    p.restore();
+    p.sleep(p.timers.calm());
+}
+
+/// If it `repeats`, the cut of a host takes turns with that of a member, since they challenge different guarantees.
+fn strike(p: &mut Planner<'_>, long: &LongFault, varies: bool, repeats: bool) {
     // The clients need a moment to take their locks again after the experiment before.
     p.sleep(WARM_UP);
     p.aim_at(long.target);
     for &(family, skew) in &long.parts {
         let mut moves = moves(p, (family, skew), long);
         if !varies || long.parts.len() > 1 {
-            moves.sort_by_key(|&(fault, _)| !fault.is_plain());
-            moves.truncate(1);
+            // A leader that only its peers have lost may keep its lease in the API server, and is then not replaced.
+            let cuts_host =
+                |fault: &UsableFault| fault.effect.control_plane == ControlPlane::HostCutOff;
+            moves.sort_by_key(|&(fault, _)| (!cuts_host(fault), !fault.is_plain()));
+            moves.retain(|&(_, target)| target == long.target);
+            let takes_turns = repeats && moves.first().is_some_and(|&(fault, _)| cuts_host(fault));
+            moves.truncate(1 + usize::from(takes_turns));
         }
         let describe = |(fault, target): &(&UsableFault, _)| (fault.move_name(*target), 1.0);
         let Some((fault, target)) = p.pick(Topic::Move, moves, describe) else { continue };

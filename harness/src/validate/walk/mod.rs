@@ -102,6 +102,9 @@ pub(super) fn plan(request: &Request<'_>, coverage: Coverage, rng: &mut ChaCha8R
     let mut situations = Vec::from(QUORUM_SITUATIONS);
     if !tests_quorums {
         situations.extend(SITUATIONS);
+        if faults.iter().any(|fault| fault.abilities.needs_orchestrator) {
+            situations.push(("orchestrator", 20.0, long::any_of_orchestrator));
+        }
     }
     p.sleep(WARM_UP);
     // An idle store shows whether it calms down, but that takes seconds even if it does.
@@ -205,6 +208,11 @@ pub(super) fn baseline(
                 p.inject_with(fault, *target, option.map(str::to_owned), None);
                 p.sleep(CLIENTS_GIVE_UP);
                 p.recover();
+                p.finish();
+            }
+            Subject::Orchestrator { fault, target } => {
+                let fault = cluster.faults.iter().find(|usable| usable.name == *fault);
+                long::of_orchestrator(p, fault.expect("it is one of the cluster's"), *target);
                 p.finish();
             }
             Subject::Storage { fault, target } => {

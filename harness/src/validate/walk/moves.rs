@@ -212,6 +212,9 @@ pub(super) fn keep_active(
     has_burst: bool,
 ) {
     let PlannedFault { fault, target, .. } = *of;
+    if fault.is_event && fault.abilities.needs_orchestrator {
+        return p.await_replacement(of);
+    }
     if fault.is_event {
         // Otherwise the next move finds the operation under way.
         if !p.sometimes() {

@@ -389,6 +389,11 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// Waits until the orchestrator has replaced the members of a fault. That fault has a time limit of its own.
+    pub(super) fn await_replacement(&mut self, of: &PlannedFault<'_>) {
+        self.push(Step::wait(Condition::Done(of.name.clone())).optional());
+    }
+
     pub(super) fn await_ready(&mut self, role: Role) {
         self.wait([Condition::Ready(role)], self.patience());
     }

@@ -107,7 +107,9 @@ pub(super) fn relay(p: &mut Planner<'_>) {
     p.write(Load::Normal, 3, 100);
     for _ in 0..p.count(1, 4) {
         if !(p.sometimes() && p.optionally(crash_points::strike_at_work)) {
-            trouble_victim(p, is_bare_quorum, |fault| fault.leaves_machine_up() || fault.is_event);
+            trouble_victim(p, is_bare_quorum, |fault| {
+                fault.leaves_machine_up() || fault.is_event && !fault.abilities.needs_orchestrator
+            });
         }
         p.heal_all_but(&lag);
         if p.cluster.tolerates_outage() {

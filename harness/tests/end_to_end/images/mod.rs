@@ -1,4 +1,4 @@
-//! A store that runs from a container image: from a real registry behind a password, or a Compose file.
+//! A store that runs from a container image: from a real registry behind a password, or from an archive.
 
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::MetadataExt;
@@ -80,41 +80,39 @@ fn install_programs() {
 }
 
 #[test]
-fn a_compose_file_becomes_a_cluster_whose_nodes_keep_their_names() {
+fn an_image_has_its_own_files_and_jobs_and_its_nodes_keep_their_names() {
     install_programs();
     let sandbox = Sandbox::new();
-    let dir = sandbox.dir.path();
-    sandbox.write("compose.yaml", include_str!("compose.yaml"));
-    // The store's user exists only in this file, which on a node would lock deposed out.
-    sandbox.write("passwd", "member:x:1001:1001::/:/bin/false\n");
     sandbox.write("build.sh", include_str!("build.sh"));
+    let cache = sandbox.dir.path().join("cache");
     let finish = |mut command: Command| {
-        Finished::of(command.env("XDG_CACHE_HOME", dir.join("cache")).output().unwrap())
+        Finished::of(command.env("XDG_CACHE_HOME", &cache).output().unwrap()).exits(0)
     };
-    finish(sandbox.command("sh".as_ref(), "build.sh etcd.tar 1001")).exits(0);
-    let new = "new mine --from compose.yaml --image etcd.tar";
-    finish(sandbox.deposed(new))
-        .exits(0)
-        .prints(&["Not translated: the service dashboard", "copies passwd"]);
-    finish(sandbox.deposed(new)).exits(64).prints(&["cannot create mine"]);
-    finish(sandbox.command("sh".as_ref(), "build.sh mine/tools.tar 1002")).exits(0);
-    sandbox.write("path.yaml", "services: { db: { image: ../etcd.tar } }");
-    finish(sandbox.deposed("new other --from path.yaml")).exits(64).prints(&["is a path"]);
-
-    let text = std::fs::read_to_string(dir.join("mine/system.toml")).unwrap();
-    let text = text.split_once("\n[client]").unwrap().0.replace("supports =", "# supports =");
-    let read = "version = 'deposed_image etcdctl get initialized --print-value-only' #";
-    let text = text.replace("# version =", read);
-    let client = "[client]\nkind = 'etcd'\nendpoint = '{{ node.client_addr }}:{{ ports.client }}'";
+    finish(sandbox.command("sh".as_ref(), "build.sh etcd.tar 1001"));
+    finish(sandbox.command("sh".as_ref(), "build.sh tools.tar 1002"));
+    // The store's user exists only in this file, which on a node would lock deposed out.
+    let user =
+        "user = 'member'\nfiles = [{ to = '/etc/passwd', content = 'member:x:1001:1001::/:' }, ";
+    let job = "[[init]]\nimage = './tools.tar'\nrun = 'deposed_image etcdctl --endpoints second:2379 put job done'\n[[init]]";
+    let version = "\nversion = 'deposed_image etcdctl get job --print-value-only' #";
     // The second node must have its name at every start, also after a reboot.
-    let start = "exec deposed_entrypoint";
-    let named = format!("[ {{{{ node.index }}}} != 1 ] || [ $(hostname) = second ] && {start}");
-    sandbox.write("mine/system.toml", &format!("{}\n{client}", text.replace(start, &named)));
-    let run = "run mine --time 5s --rate 100 --faults power-off:all --fault-duration 1s";
-    finish(sandbox.deposed(run)).exits(0);
+    let named = "[ {{ node.index }} != 1 ] || [ $(hostname) = second ] && exec deposed_entrypoint";
+    let text = include_str!("system.toml")
+        .replace("min_nodes = 1", "hosts = ['first', 'second', 'third']")
+        .replace("exec deposed_entrypoint", named)
+        .replace("files = [", user)
+        .replace("[init]", job)
+        .replace("[service.env]", "[service.env]\n'log.level' = 'info'")
+        .replace("\nversion =", version);
+    sandbox.write("system.toml", &text);
+    let flags = "--time 5s --rate 100 --faults power-off:all --fault-duration 1s";
+    finish(sandbox.deposed(&format!("run system.toml {flags}")));
     sandbox.assert_proven_and_healed(&["power-off"]);
-    assert_eq!(sandbox.json("plan.json")["environment"]["system_version"], "by-the-job");
-    finish(sandbox.deposed("run mine --lab-nodes 5")).exits(64).prints(&["hosts: names 3 nodes"]);
+    assert_eq!(sandbox.json("plan.json")["environment"]["system_version"], "done");
+    sandbox
+        .run("run system.toml --lab-nodes 5 --dry-run")
+        .exits(64)
+        .prints(&["hosts: names 3 nodes"]);
 }
 
 #[test]

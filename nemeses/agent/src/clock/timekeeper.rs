@@ -1,6 +1,7 @@
 //! Giving processes clocks of their own, and taking them away again.
 
 use std::fs;
+use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,6 +12,7 @@ use serde_json::json;
 
 use super::page::{ClockKind, ClockPage, Setting};
 use super::{tracer, vdso};
+use crate::member::{Container, Search};
 use crate::sys::pid_file::PidFile;
 use crate::sys::process::wait_until;
 use crate::sys::{files, permission, process_tree};
@@ -100,6 +102,26 @@ impl KeptClocks {
         kind.ids().iter().any(|&id| vdso::last_offset_ns(pid, id).is_some_and(|ns| ns != 0))
     }
 
+    /// Queues each main process of a container after `main`, since that cannot ask to be taken on. It may have read
+    /// the monotonic clock by then, so it is left alone if that would go back.
+    fn follow_restarts(&self, container: &Container, mut main: Option<Process>) -> Result<()> {
+        let mut search = Search::new(container.id());
+        loop {
+            search.pause();
+            if main.is_some_and(Process::is_alive) {
+                continue;
+            }
+            main = search.look();
+            if let Some(Process { pid, .. }) = main
+                && self.offset_ns(ClockKind::Monotonic)? >= 0
+            {
+                let queue = fs::File::options().write(true).open(self.queue());
+                let queued = queue.and_then(|mut queue| writeln!(queue, "{pid}"));
+                queued.map_err(AgentError::at("write", &self.queue()))?;
+            }
+        }
+    }
+
     /// Makes the clocks true. A monotonic clock that is ahead first runs at half its rate
     /// until the kernel's has caught up.
     fn reset(&self) -> Result<()> {
@@ -143,6 +165,10 @@ impl Primitive for Timekeeper {
         }
         clocks.tracer().register()?;
         fs::write(ready, "").map_err(AgentError::at("create", ready))?;
+        if let Some(container) = Container::current() {
+            let (clocks, main) = (clocks.clone(), self.processes.first().copied());
+            std::thread::spawn(move || clocks.follow_restarts(&container, main));
+        }
         tracer.run()
     }
 

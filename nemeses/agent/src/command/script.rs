@@ -13,6 +13,7 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
+use crate::member::Container;
 use crate::session::Session;
 use crate::sys::process::shell_status;
 use crate::{AgentError, Bytes, Request, Result};
@@ -24,7 +25,8 @@ const ARGUMENT_BYTES_MAX: usize = 100_000;
 /// The time that the agent gets to report that it has killed a command.
 const GRACE: Duration = Duration::from_millis(1500);
 
-/// Runs a script in `/bin/sh`, with the request's input as its standard input.
+/// Runs a script in `/bin/sh`, with the request's input as its standard input. That of a member runs in its
+/// container.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RunScript {
     /// The script.
@@ -104,10 +106,9 @@ pub(crate) fn run_shell(
 ) -> io::Result<Option<u8>> {
     let is_long = script.len() > ARGUMENT_BYTES_MAX;
     let file = is_long.then(|| memory_file(script.as_bytes())).transpose()?;
-    let mut command = Command::new("/bin/sh");
-    match &file {
-        Some(file) => command.arg(format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd())),
-        None => command.args(["-c", script]),
+    let mut command = match Container::current() {
+        Some(container) => container.shell(script)?,
+        None => host_shell(script, file.as_ref()),
     };
     prepare(command.process_group(0))?;
     let mut child = command.spawn()?;
@@ -123,6 +124,15 @@ pub(crate) fn run_shell(
     session.inspect(|session| session.forget(&pid.to_string()));
     let was_killed = timer.join().unwrap_or(false);
     Ok(Some(shell_status(status?)).filter(|_| !was_killed))
+}
+
+fn host_shell(script: &str, file: Option<&File>) -> Command {
+    let mut command = Command::new("/bin/sh");
+    match file {
+        Some(file) => command.arg(format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd())),
+        None => command.args(["-c", script]),
+    };
+    command
 }
 
 pub(crate) fn memory_file(bytes: &[u8]) -> io::Result<File> {

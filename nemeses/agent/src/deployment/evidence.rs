@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::id::ServiceId;
 use super::service::{Service, core_dumps};
 use super::steps::processes_of;
+use crate::member::with_store_files;
 use crate::session::{CLIENT_MARKER, Session};
 use crate::sys::process::{ThreadStatus, has_root};
 use crate::sys::{files, process_tree};
@@ -27,7 +28,7 @@ fn registered(id: &ServiceId) -> Result<Service> {
 }
 
 /// Finds the real path of a service's data directory. Fails unless deposed created this very directory,
-/// or the user handed it over.
+/// or the user handed it over. For a member it is a path in its container.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct FindOwnedData(pub ServiceId);
 
@@ -35,7 +36,7 @@ impl Request for FindOwnedData {
     type Reply = String;
 
     fn execute(self, _: &Session, _: Vec<u8>) -> Result<String> {
-        Ok(registered(&self.0)?.owned_data()?.to_string_lossy().into())
+        Ok(registered(&self.0)?.owned_store_data()?.to_string_lossy().into())
     }
 }
 
@@ -47,6 +48,8 @@ pub enum InspectProcesses {
     OfServices(Vec<ServiceId>),
     /// Those of the clients that run on the node.
     OfClients,
+    /// Those with these pids.
+    WithPids(std::collections::BTreeSet<u32>),
 }
 
 /// One process in the reply to [`InspectProcesses`].
@@ -54,6 +57,8 @@ pub enum InspectProcesses {
 pub struct ProcessDetails {
     /// Its pid.
     pub pid: u32,
+    /// Its [start time](Process::start_ticks).
+    pub start_ticks: u64,
     /// Its live threads. There is at least one.
     pub threads: Vec<ThreadStatus>,
     /// Whether it runs a program without mapping the clock page of a timekeeper.
@@ -66,13 +71,14 @@ impl Request for InspectProcesses {
     fn execute(self, _: &Session, _: Vec<u8>) -> Result<Self::Reply> {
         let processes = match self {
             Self::OfServices(services) => processes_of(&services)?,
+            Self::WithPids(pids) => pids.into_iter().filter_map(Process::of).collect(),
             Self::OfClients => process_tree::with_variable(CLIENT_MARKER),
         };
         Ok(processes.into_iter().filter_map(details).collect())
     }
 }
 
-fn details(Process { pid, .. }: Process) -> Option<ProcessDetails> {
+fn details(Process { pid, start_ticks }: Process) -> Option<ProcessDetails> {
     let tasks = files::entries(format!("/proc/{pid}/task").as_ref());
     let threads = Vec::from_iter(tasks.iter().filter_map(|task| ThreadStatus::read(task)));
     let maps = fs::read(format!("/proc/{pid}/maps")).unwrap_or_default();
@@ -80,7 +86,7 @@ fn details(Process { pid, .. }: Process) -> Option<ProcessDetails> {
     let is_page = |line: &str| line.contains("/timekeeper-") && line.ends_with(".cell");
     // A process that is starting a program or is exiting has no stack.
     let sees_true_time = maps.contains("[stack]") && !maps.lines().any(is_page);
-    (!threads.is_empty()).then_some(ProcessDetails { pid, threads, sees_true_time })
+    (!threads.is_empty()).then_some(ProcessDetails { pid, start_ticks, threads, sees_true_time })
 }
 
 /// Lists the pids of a service that use a file below a directory: as a program or a library, as an open
@@ -142,9 +148,9 @@ impl Request for ArchiveData {
     const TIME_LIMIT: Duration = COMPRESSION_TIME;
 
     fn execute(self, _: &Session, _: Vec<u8>) -> Result<Option<PathBuf>> {
-        let data = registered(&self.service)?.owned_data()?;
+        let data = registered(&self.service)?.owned_store_data()?;
         let path = self.service.record_directory().join("data.tar.gz");
-        compress(path, self.bytes_max, |output| pack(&data, output))
+        compress(path, self.bytes_max, |output| with_store_files(|| pack(&data, output)))
     }
 }
 
@@ -205,7 +211,9 @@ impl Request for FindCoreDumps {
         let mut files = Vec::new();
         for (index, dump) in core_dumps::collect(&registered(&self.service)?)?.iter().enumerate() {
             let path = self.service.record_directory().join(format!("core-{index}.gz"));
-            let copy = |output: &mut dyn Write| io::copy(&mut File::open(dump)?, output).map(drop);
+            let copy = |output: &mut (dyn Write + Send)| {
+                io::copy(&mut File::open(dump)?, output).map(drop)
+            };
             files.push(compress(path, self.bytes_max, copy)?);
         }
         Ok(CoreDumps { files, elsewhere: core_dumps::place_of_machine() })
@@ -216,7 +224,7 @@ impl Request for FindCoreDumps {
 fn compress(
     path: PathBuf,
     bytes_max: u64,
-    write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    write: impl FnOnce(&mut (dyn Write + Send)) -> io::Result<()>,
 ) -> Result<Option<PathBuf>> {
     let attempt = || {
         let file =

@@ -22,6 +22,8 @@ pub use id::{DeploymentId, ServiceId};
 pub use prerequisites::{CheckPrerequisites, Prerequisites};
 pub use record::{ChangeRecord, Directory, DirectoryKind, HostNames, RecordChange};
 pub(crate) use service::Service;
+pub(crate) use service::container::hold;
+pub use service::container::{ListMemberProcesses, hold::run_guard};
 pub use service::{
     AwaitReady, DumpStacks, Exit, ExitStatus, ListPreexistingLogs, ListProcesses, ReadLogTail,
     ReadyCheck, ReadyState, RegisterService, ServiceSpec, ServiceStatus, Terminate, Termination,

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::id::DeploymentId;
 use super::record::directories::check_leftover_data;
 use super::record::{Directory, Record};
-use super::service::{Service, unit};
+use super::service::{Service, container, unit};
+use crate::member::Container;
 use crate::session::Session;
 use crate::sys::machine::cgroup_mount;
 use crate::sys::process::{describe, user_of};
@@ -63,6 +64,7 @@ impl Request for CheckPrerequisites {
         problems.extend(check_leftover_data(&record, self.allows_data_loss, is_leftover).err());
         problems.extend(self.taken_ports(is_leftover));
         problems.extend(self.units.iter().filter_map(|name| unit::check(name).err()));
+        problems.extend(Container::current().iter().flat_map(container::check));
         let mut warnings = Vec::new();
         if self.starts_services && cgroup_mount("pids").is_none() {
             warnings.push(

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::id::{DeploymentId, ServiceId};
 use super::service::{Service, launch};
 use crate::command::run_shell;
+use crate::member::Container;
 use crate::session::Session;
 use crate::{AgentError, Process, Request, Result, StateDir};
 
@@ -46,9 +47,9 @@ pub enum ServiceAction {
     TryStart,
     /// Sends SIGKILL to all its processes, and waits until they are gone.
     Kill,
-    /// Runs its stop command, and kills what remains. A systemd unit is left running.
+    /// Runs its stop command, and kills what remains. A systemd unit or a container is left running.
     ShutDown,
-    /// Keeps systemd from restarting its unit, until it is started again.
+    /// Keeps it down after its next exit, whatever systemd or an orchestrator would do, until it is started again.
     SuppressRestart,
     /// Fails unless it has a process.
     EnsureRunning,
@@ -129,6 +130,10 @@ fn not_running(service: &ServiceId) -> AgentError {
 }
 
 fn run_script(script: &str, within: Duration) -> Result<()> {
+    // Nothing is left to heal in a container that is gone.
+    if Container::current().is_some_and(|container| !container.has_network()) {
+        return Ok(());
+    }
     // A daemon that it starts must not inherit the watchdog's protection from the OOM killer.
     let script = format!("echo 0 >/proc/self/oom_score_adj 2>/dev/null\n{script}");
     let quiet = |command: &mut std::process::Command| {

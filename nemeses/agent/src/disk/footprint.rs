@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
+use crate::member::with_store_files;
 use crate::{Observation, Process};
 
 /// The unit of [`Process::start_ticks`], which is the same on all supported architectures.
@@ -54,7 +55,14 @@ impl Footprint {
         };
         let device = |dir: &Path| fs::metadata(dir).map(|found| found.dev()).ok();
         let others = self.others.iter().filter(|dir| device(dir) == device(&self.data));
-        let found = [&self.data].into_iter().chain(others).find_map(|dir| find_file(dir, &is_used));
+        let mut directories = [&self.data].into_iter().chain(others);
+        let found =
+            match with_store_files(|| Ok(directories.find_map(|dir| find_file(dir, &is_used)))) {
+                Ok(found) => found,
+                Err(error) => {
+                    return Observation::new(false, format!("search the store's files: {error}"));
+                }
+            };
         let written = descriptors(&self.processes).find(|link| is_written(link));
         let summary = match (&found, written.and_then(|link| fs::read_link(link).ok())) {
             (Some(file), _) => format!("the store uses {}", file.display()),

@@ -11,6 +11,7 @@ use wildmatch::WildMatch;
 
 use super::footprint::{descriptors, find_file, is_written, start_time};
 use crate::image::{self, Mount};
+use crate::member::with_store_files;
 use crate::trace::operation::TRANSIENT;
 use crate::{Observation, Process};
 
@@ -51,7 +52,7 @@ impl Reach {
         links.filter(|link| is_written(link)).find_map(|link| {
             let path = fs::read_link(&link).ok()?;
             let file = fs::metadata(&link).ok()?;
-            self.is_beyond(&path, &file).then_some(path)
+            with_store_files(|| Ok(self.is_beyond(&path, &file))).ok()?.then_some(path)
         })
     }
 

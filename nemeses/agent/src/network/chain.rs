@@ -13,7 +13,7 @@ const PREFIX: &str = "DEPOSED";
 const NAME_MAX: usize = 28;
 /// The tables that faults use, each with the built-in chains that may jump to theirs.
 const TABLES: [(&str, &[&str]); 2] =
-    [("filter", &["INPUT", "FORWARD"]), ("mangle", &["PREROUTING", "POSTROUTING"])];
+    [("filter", &["INPUT", "FORWARD", "OUTPUT"]), ("mangle", &["PREROUTING", "POSTROUTING"])];
 
 /// The maximum number of duplicate jumps to remove.
 const JUMPS_MAX: u32 = 8;

@@ -2,19 +2,20 @@
 //!
 //! The rules are entered from the input and forward hooks (the latter covers containers). Filtering
 //! by source on the receiver also blocks multicast, and lets each direction of a link be cut
-//! separately.
+//! separately. A far end that has no rules of its own is blocked in both directions.
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
 use super::chain::{Chain, Family};
 use crate::{Observation, Primitive, Result, ServicePort, StateDir};
 
-/// The built-in chains from which the rules are entered.
-const HOOKS: [&str; 2] = ["INPUT", "FORWARD"];
+/// The built-in chains from which the rules are entered. Only [`Cut::networks`] need the last.
+const HOOKS: [&str; 3] = ["INPUT", "FORWARD", "OUTPUT"];
 
 /// SSH traffic of the controller that must pass although its source is blocked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -90,6 +91,53 @@ pub struct Roaming {
     pub open: BTreeSet<Mac>,
 }
 
+/// A range of addresses, such as `10.244.1.0/24`, or a single one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Network {
+    /// Its first address.
+    pub address: IpAddr,
+    prefix_bits: u32,
+}
+
+impl Network {
+    /// Returns whether an address is in the range.
+    pub const fn contains(self, address: IpAddr) -> bool {
+        let common_bits = match (self.address, address) {
+            (IpAddr::V4(own), IpAddr::V4(other)) => {
+                (own.to_bits() ^ other.to_bits()).leading_zeros()
+            }
+            (IpAddr::V6(own), IpAddr::V6(other)) => {
+                (own.to_bits() ^ other.to_bits()).leading_zeros()
+            }
+            _ => return false,
+        };
+        common_bits >= self.prefix_bits
+    }
+}
+
+impl From<IpAddr> for Network {
+    fn from(address: IpAddr) -> Self {
+        Self { address, prefix_bits: if address.is_ipv4() { 32 } else { 128 } }
+    }
+}
+
+impl FromStr for Network {
+    type Err = Box<dyn std::error::Error>;
+
+    fn from_str(text: &str) -> std::result::Result<Self, Self::Err> {
+        Ok(match text.split_once('/') {
+            Some((address, bits)) => Self { address: address.parse()?, prefix_bits: bits.parse()? },
+            None => text.parse::<IpAddr>()?.into(),
+        })
+    }
+}
+
+impl fmt::Display for Network {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.address, self.prefix_bits)
+    }
+}
+
 /// Blocks packets from some source addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cut {
@@ -99,6 +147,12 @@ pub struct Cut {
     pub exemptions: BTreeSet<SshExemption>,
     /// The blocked addresses.
     pub sources: BTreeSet<IpAddr>,
+    /// TCP connections to those that show another address here, each as that address and this node's port.
+    #[serde(default)]
+    pub connections: BTreeSet<(SocketAddr, u16)>,
+    /// The addresses that are blocked in both directions.
+    #[serde(default)]
+    pub networks: BTreeSet<Network>,
     /// The exceptions to `sources` for addresses that move.
     pub roaming: Roaming,
     /// The treatment of blocked packets.
@@ -114,11 +168,16 @@ impl Cut {
     /// then for each source the store's traffic and the rest.
     fn rules(&self, family: Family) -> Vec<String> {
         let sources = Vec::from_iter(self.sources.iter().filter(|ip| family.contains(ip)));
-        if sources.is_empty() {
+        let networks =
+            Vec::from_iter(self.networks.iter().filter(|one| family.contains(&one.address)));
+        if sources.is_empty() && networks.is_empty() {
             return Vec::new();
         }
         let mut rules =
             Vec::from_iter(self.exemptions.iter().filter_map(|exemption| exemption.rule(family)));
+        if !networks.is_empty() {
+            rules.extend(self.exemptions.iter().filter_map(|one| one.rule_for_replies(family)));
+        }
         let mut tcp = "DROP";
         let mut other = "DROP";
         if self.action == BlockAction::Reject {
@@ -132,6 +191,17 @@ impl Cut {
         }
 
         let mut blocked = Vec::from_iter(sources.iter().map(|ip| (format!("-s {ip}"), true)));
+        for network in networks {
+            blocked.extend(["-s", "-d"].map(|side| (format!("{side} {network}"), true)));
+        }
+        for (peer, port) in self.connections.iter().filter(|(peer, _)| family.contains(&peer.ip()))
+        {
+            rules.push(format!(
+                "-s {} -p tcp --sport {} --dport {port} -j {tcp}",
+                peer.ip(),
+                peer.port()
+            ));
+        }
         for address in self.roaming.addresses.iter().filter(|ip| family.contains(ip)) {
             let through = |mac| format!("-s {address} -m mac --mac-source {mac}");
             if self.sources.contains(address) {
@@ -173,7 +243,9 @@ impl Primitive for Cut {
     type Undo = Chain;
 
     fn plan(&self, _: &StateDir) -> Result<Chain> {
-        Ok(Chain::new("filter", &self.chain, &HOOKS)?.for_addresses(self.sources.iter()))
+        let hooks = if self.networks.is_empty() { &HOOKS[..2] } else { &HOOKS[..] };
+        let addresses = self.sources.iter().chain(self.networks.iter().map(|one| &one.address));
+        Ok(Chain::new("filter", &self.chain, hooks)?.for_addresses(addresses))
     }
 
     fn apply(&self, chain: &Chain) -> Result<()> {
@@ -209,6 +281,8 @@ mod tests {
             ]
             .into(),
             sources: [v4, v6].into(),
+            connections: [].into(),
+            networks: [].into(),
             action: BlockAction::Drop,
             ports: [].into(),
             roaming: Roaming::default(),
@@ -230,6 +304,23 @@ mod tests {
                 "-p ipv6-icmp --icmpv6-type port-unreachable -j RETURN",
                 "-s fd00::2 -p tcp -j REJECT --reject-with tcp-reset",
                 "-s fd00::2 -j REJECT",
+            ]
+        );
+    }
+
+    #[test]
+    fn a_network_is_blocked_in_both_directions_except_for_ssh() {
+        let network: Network = "10.0.0.0/24".parse().unwrap();
+        let inside =
+            ["10.0.0.255", "10.0.1.0", "::1"].map(|ip| network.contains(ip.parse().unwrap()));
+        assert_eq!(inside, [true, false, false]);
+        assert_eq!(
+            Cut { sources: [].into(), networks: [network].into(), ..cut() }.rules(Family::V4),
+            [
+                "-s 10.0.0.2 -p tcp --dport 2222 -j RETURN",
+                "-d 10.0.0.2 -p tcp --sport 2222 -j RETURN",
+                "-s 10.0.0.0/24 -j DROP",
+                "-d 10.0.0.0/24 -j DROP",
             ]
         );
     }

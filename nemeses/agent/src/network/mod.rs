@@ -9,11 +9,12 @@ mod ping;
 
 pub use chain::chain_name;
 pub(crate) use chain::remove_stray_rules;
+pub use cut::Network;
 pub use inspection::{
     Firewall, InspectFirewall, Interface, ListConnections, ListInterfaces, ListListeners,
     ListRules, Listener,
 };
 pub use links::forwarder::forward;
-pub use ping::Ping;
+pub use ping::{Handshake, Ping};
 
 pub use crate::sys::sockets::Connection;

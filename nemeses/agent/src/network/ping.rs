@@ -1,7 +1,7 @@
-//! Echo requests, as in RFC 792 and, for IPv6, RFC 4443.
+//! Echo requests, as in RFC 792 and, for IPv6, RFC 4443, and TCP handshakes.
 
 use std::io;
-use std::net::{IpAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
 use std::time::{Duration, Instant};
 
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
@@ -61,6 +61,23 @@ impl Ping {
             }
         }
         Ok(round_trips)
+    }
+}
+
+/// Opens a TCP connection and closes it at once. The reply says whether that worked.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Handshake {
+    /// The addresses, which are tried in turn until one accepts.
+    pub addresses: Vec<SocketAddr>,
+    /// The time for each.
+    pub within: Duration,
+}
+
+impl Request for Handshake {
+    type Reply = bool;
+
+    fn execute(self, _: &Session, _: Vec<u8>) -> Result<bool> {
+        Ok(self.addresses.iter().any(|to| TcpStream::connect_timeout(to, self.within).is_ok()))
     }
 }
 

@@ -66,10 +66,11 @@ impl DiskSpace {
     pub(crate) fn at(path: &Path) -> Option<Self> {
         let real = path.canonicalize().ok()?;
         let disk = statvfs(&real).ok()?;
-        let points = mounts().ok()?.into_iter().map(|mount| mount.point);
+        // The table cannot be read from inside a container.
+        let points = mounts().unwrap_or_default().into_iter().map(|mount| mount.point);
         let above = points.filter(|point| real.starts_with(point));
         Some(Self {
-            mount_point: above.max_by_key(|point| point.as_os_str().len())?,
+            mount_point: above.max_by_key(|point| point.as_os_str().len()).unwrap_or(real),
             size_bytes: disk.blocks() * disk.fragment_size(),
             free_bytes: disk.blocks_available() * disk.fragment_size(),
         })

@@ -9,10 +9,18 @@ use crate::Process;
 /// The relevant fields of `/proc/PID/stat`.
 pub(crate) struct Stat {
     pub(crate) process: Process,
-    parent: u32,
+    pub(crate) parent: u32,
     pub(crate) session: u32,
     /// Whether its first thread has exited.
     is_zombie: bool,
+    /// Whether it has executed a program since it was forked.
+    pub(crate) has_own_program: bool,
+}
+
+impl Stat {
+    pub(crate) fn of(pid: u32) -> Option<Self> {
+        parse_stat(&String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/stat")).ok()?))
+    }
 }
 
 fn parse_stat(text: &str) -> Option<Stat> {
@@ -25,7 +33,9 @@ fn parse_stat(text: &str) -> Option<Stat> {
         return None;
     }
     let process = Process { pid, start_ticks: number(19)? };
-    Some(Stat { process, parent: number(1)? as u32, session: number(3)? as u32, is_zombie })
+    let (parent, session) = (number(1)? as u32, number(3)? as u32);
+    let has_own_program = number(6)? & libc::PF_FORKNOEXEC as u64 == 0;
+    Some(Stat { process, parent, session, is_zombie, has_own_program })
 }
 
 /// Reads all live processes of this pid namespace.
@@ -45,7 +55,7 @@ pub(crate) fn all_with_resources() -> Vec<Stat> {
 
 /// Returns the session of a live process.
 pub(crate) fn session_of(process: Process) -> Option<u32> {
-    let stat = parse_stat(&fs::read_to_string(format!("/proc/{}/stat", process.pid)).ok()?)?;
+    let stat = Stat::of(process.pid)?;
     (stat.process == process).then_some(stat.session)
 }
 

@@ -5,10 +5,11 @@
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, RawFd};
+use std::time::Duration;
 
 use libc::user_regs_struct as Registers;
 
-use super::process::status_field;
+use super::process::{Process, status_field, wait_until};
 
 /// A thread id.
 pub(crate) type Tid = libc::pid_t;
@@ -288,15 +289,29 @@ pub(crate) fn write_memory(tid: Tid, address: u64, bytes: &[u8]) -> io::Result<(
 
 /// Makes the system call that a stopped thread is entering do nothing and return `result`, which is
 /// a negated `errno` for an error. That holds even if the tracer then dies.
-#[cfg(target_arch = "x86_64")]
+///
+/// A seccomp filter, which most containers have, sees the skipped call as an unknown one, and sets an error of
+/// its own. Such a thread is taken to the end of the call, and gets the result there.
 pub(crate) fn skip_syscall(tid: Tid, result: i64) -> io::Result<()> {
+    const EXIT_TIME: Duration = Duration::from_secs(10);
+    let pid = tid.cast_unsigned();
+    replace_syscall(tid, result)?;
+    let is_filtered = status_field(pid, "Seccomp").is_some_and(|mode| mode != "0");
+    if !is_filtered || !matches!(syscall_stop(tid)?, SyscallStop::Entry { .. }) {
+        return Ok(());
+    }
+    resume_to_syscall(tid, 0)?;
+    wait_until(EXIT_TIME, || pending_event_of(tid).is_some() || Process::of(pid).is_none());
+    replace_syscall(tid, result)
+}
+
+#[cfg(target_arch = "x86_64")]
+fn replace_syscall(tid: Tid, result: i64) -> io::Result<()> {
     set_registers(tid, &Registers { orig_rax: u64::MAX, rax: result as u64, ..registers(tid)? })
 }
 
-/// Makes the system call that a stopped thread is entering do nothing and return `result`, which is
-/// a negated `errno` for an error.
 #[cfg(target_arch = "aarch64")]
-pub(crate) fn skip_syscall(tid: Tid, result: i64) -> io::Result<()> {
+fn replace_syscall(tid: Tid, result: i64) -> io::Result<()> {
     change_syscall(tid, u64::MAX)?;
     let mut registers = registers(tid)?;
     registers.regs[0] = result as u64;

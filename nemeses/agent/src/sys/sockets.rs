@@ -162,8 +162,9 @@ fn read_table(
             inode: columns.get(9)?.parse().ok()?,
         })
     };
-    let read =
-        |version| fs::read_to_string(format!("/proc/net/{name}{version}")).unwrap_or_default();
+    let read = |version| {
+        fs::read_to_string(format!("/proc/thread-self/net/{name}{version}")).unwrap_or_default()
+    };
     (read("") + &read("6")).lines().filter_map(parse).collect()
 }
 

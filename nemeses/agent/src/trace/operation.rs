@@ -10,6 +10,7 @@ use wildmatch::WildMatch;
 
 use super::{Call, IoKind, TracedService};
 use crate::image::Mount;
+use crate::member::{Container, real_store_path};
 use crate::sys::ptrace::{self, Tid};
 use crate::sys::rooted;
 
@@ -115,8 +116,14 @@ pub(super) struct Decoder {
 
 impl Decoder {
     pub(super) fn new(service: &TracedService, wanted: Option<Call>) -> Self {
+        // The kernel resolves the links in the path of a descriptor.
+        let real = real_store_path;
         let log = |pattern| WildMatch::new(&real(Path::new(pattern)).to_string_lossy());
-        let logs = service.logs.iter().map(log).collect();
+        let mut logs = Vec::from_iter(service.logs.iter().map(log));
+        // A container's standard output is a pipe to its runtime.
+        let main = Container::current().and_then(|container| container.main());
+        let output = main.and_then(|main| Thread(main.pid.cast_signed()).descriptor(1));
+        logs.extend(output.map(|output| WildMatch::new(&output.to_string_lossy())));
         let mounts = service.mounts.iter().cloned();
         let mounts = mounts.map(|mount| Mount { source: real(&mount.source), ..mount }).collect();
         Self { data: service.data.as_deref().map(real), logs, mounts, wanted }
@@ -249,11 +256,6 @@ impl Decoder {
                 .filter(|text| text.starts_with('/') && !text.starts_with("/memfd:")),
         }
     }
-}
-
-/// Resolves symbolic links if the path exists, as the kernel does for the path of a descriptor.
-fn real(path: &Path) -> PathBuf {
-    fs::canonicalize(path).unwrap_or_else(|_| path.to_owned())
 }
 
 /// A stopped thread, whose memory and descriptors can be read.

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::Process;
+use crate::member::with_store_files;
 use crate::sys::machine::{DiskSpace, cgroup_mount};
 
 /// The state of a node at one moment. A value is `None` if the kernel does not report it.
@@ -45,11 +46,12 @@ impl MachineReading {
         };
         let resident_kib =
             |process: &Process| number(format!("/proc/{}/status", process.pid), "VmRSS:");
+        let least_free = || Ok(data.iter().filter_map(|path| DiskSpace::free_bytes_at(path)).min());
         Self {
             cpu_us: number(cgroup.join("cpu.stat"), "usage_usec").or_else(busy_us),
             store_memory_bytes: processes.iter().filter_map(resident_kib).sum::<u64>() << 10,
             free_memory_bytes: number("/proc/meminfo", "MemAvailable:").map(|kib| kib << 10),
-            free_disk_bytes: data.iter().filter_map(|path| DiskSpace::free_bytes_at(path)).min(),
+            free_disk_bytes: with_store_files(least_free).unwrap_or_default(),
             cpu_pressure_us: pressure("cpu"),
             memory_pressure_us: pressure("memory"),
             io_pressure_us: pressure("io"),

@@ -45,8 +45,8 @@ pub struct Report {
     pub cpu_waits: CpuWaits,
     /// The machine, also read after the statuses, so that it has counted the kill of a process that is gone.
     pub machine: MachineReading,
-    /// The request that waits until this report is out of date. There is none for a systemd unit, whose
-    /// journal only a query reads.
+    /// The request that waits until this report is out of date. There is none for a systemd unit or a
+    /// container, whose output only a query reads.
     pub next: Option<AwaitChange>,
 }
 
@@ -76,8 +76,8 @@ impl Request for Query {
         let machine = MachineReading::take(&processes, &data);
         let mut watched = FileQuery { reads: Vec::new(), ..self.files };
         watched.paths.extend(event_files.paths);
-        let has_unit = services.iter().flatten().any(Service::is_attached);
-        let next = (!has_unit).then_some(AwaitChange { files: watched, stamps, processes });
+        let is_attached = services.iter().flatten().any(Service::is_attached);
+        let next = (!is_attached).then_some(AwaitChange { files: watched, stamps, processes });
         Ok(Report { statuses, files, cpu_waits, machine, next })
     }
 }

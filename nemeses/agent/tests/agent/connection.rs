@@ -5,6 +5,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use deposed_agent::command::{RunScript, ScriptEnd};
+use deposed_agent::member::Member;
 use deposed_agent::protocol::{Envelope, Message, Rejection};
 use deposed_agent::{FaultReply, FaultRequest, Request};
 
@@ -15,6 +16,8 @@ pub(crate) struct Connection {
     replies: BufReader<ChildStdout>,
     /// The token with which requests are sent.
     pub(crate) token: Option<u64>,
+    /// The member that requests are for.
+    pub(crate) member: Option<Member>,
 }
 
 impl Connection {
@@ -23,14 +26,20 @@ impl Connection {
         let mut agent = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let requests = agent.stdin.take().unwrap();
         let replies = BufReader::new(agent.stdout.take().unwrap());
-        Self { agent, requests, replies, token: None }
+        Self { agent, requests, replies, token: None, member: None }
     }
 
     /// Sends a request without waiting for its reply.
     pub(crate) fn send<R: Request>(&mut self, request: &R) {
         let body = serde_json::value::to_raw_value(request).unwrap();
-        let envelope =
-            Envelope { id: 1, token: self.token, name: R::NAME.into(), body, input_length: 0 };
+        let envelope = Envelope {
+            id: 1,
+            token: self.token,
+            member: self.member.clone(),
+            name: R::NAME.into(),
+            body,
+            input_length: 0,
+        };
         let line = serde_json::to_string(&envelope).unwrap() + "\n";
         self.requests.write_all(line.as_bytes()).unwrap();
     }

@@ -19,6 +19,8 @@ fn cut() -> Cut {
             SshExemption::FromSshd { from: ip("fd00::2"), port: 22 },
         ]),
         sources: BTreeSet::from([ip("10.0.0.2"), ip("fd00::2")]),
+        connections: [].into(),
+        networks: [].into(),
         action: BlockAction::Drop,
         ports: [].into(),
         roaming: Roaming::default(),

@@ -10,6 +10,7 @@ mod degrade;
 mod disk;
 mod image;
 mod lifecycle;
+mod member;
 mod node;
 mod ownership;
 mod system_clock;

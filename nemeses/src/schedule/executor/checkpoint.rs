@@ -368,7 +368,8 @@ impl<'a> Checker<'a> {
     }
 
     async fn examine(&mut self, attempt: &mut Attempt) {
-        let Executor { run, load, demands, .. } = self.executor;
+        let Executor { run, demands, .. } = self.executor;
+        run.await_orchestrator().await;
         attempt.shortfalls = self.nodes_down().await;
         if !attempt.shortfalls.is_empty() {
             return;
@@ -376,9 +377,8 @@ impl<'a> Checker<'a> {
         // The attempt after a restart only tells whether the run can go on.
         let is_judged = attempt.after != Some(Repair::Restart);
         let limit = demands.recovery_time * if is_judged { 2 } else { 1 };
-        let lock_grace = run.cx.system.info().longest_timer.unwrap_or_default();
         let Some(InspectionReport { shortfalls, unasked, has_evidence }) =
-            load.inspect(InspectionKind::Service { lock_grace }, None, limit + lock_grace).await
+            self.inspect_service(limit).await
         else {
             return;
         };
@@ -398,6 +398,26 @@ impl<'a> Checker<'a> {
             self.compare_replicas(attempt).await;
         }
         attempt.has_served = has_evidence;
+    }
+
+    /// Inspects whether the store serves. The clients of a Kubernetes Service cannot be those of a standby, so if
+    /// some are refused, it asks again within the recovery time: their host may still have the old route.
+    async fn inspect_service(&self, limit: Duration) -> Option<InspectionReport> {
+        let Executor { run, load, demands, .. } = self.executor;
+        let info = run.cx.system.info();
+        let lock_grace = info.longest_timer.unwrap_or_default();
+        let is_routed = info.containers.as_ref().is_some_and(|store| store.service.is_some());
+        let start = Instant::now();
+        loop {
+            let kind = InspectionKind::Service { lock_grace };
+            let report = load.inspect(kind, None, limit + lock_grace).await?;
+            let is_open = report.shortfalls.is_empty()
+                && report.unasked.iter().any(|duty| duty.node().is_some());
+            if !is_routed || !is_open || start.elapsed() >= demands.recovery_time {
+                return Some(report);
+            }
+            sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Waits until a node passes its readiness checks, and returns the shortfall if it does not within `limit`.

@@ -90,6 +90,9 @@ pub(super) fn errors(
         if let Some(service) = services.find(|service| !service.can_repeat_first_start()) {
             errors.push(match service.unit {
                 Some(unit) => format!("`{spec}`: {unit} had its first start before the run"),
+                None if service.is_container => {
+                    format!("`{spec}`: the orchestrator makes the first start")
+                }
                 None => format!(
                     "`{spec}`: {} has a `bootstrap` command; if that may be run again after a \
                      crash, set `repeat_bootstrap = true`",

@@ -276,6 +276,7 @@ pub(super) async fn choose(
     rng: &mut ChaCha8Rng,
     may_probe: bool,
 ) -> Result<Choice> {
+    crate::members::ensure_allowed(&driver.run.cx, driver.fault.kind.disturbance).await?;
     let choice = driver.fault.nemesis.choose(view, rng)?;
     driver.losses = super::losses::admit(driver, &choice, may_probe).await?;
     if !driver.run.locks.try_nest(driver.index, driver.fault.footprint(), &choice.nodes) {
@@ -348,7 +349,7 @@ impl AnnouncedInjection<'_> {
         effect
     }
 
-    /// Applies a lasting fault and keeps it until the order to end.
+    /// Applies a lasting fault and keeps it until the order to end, or until it has lost a member.
     async fn hold(&mut self) -> Effect {
         let applied = self.apply().await;
         let evidence = match &applied {
@@ -368,17 +369,36 @@ impl AnnouncedInjection<'_> {
         }
         link.progress.send_modify(|progress| progress.active_since = Some(Instant::now()));
         link.enter(Stage::Active);
-        link.ended().await;
+        tokio::select! {
+            () = link.ended() => {}
+            () = driver.struck.until_lost(&run.cx) => {}
+        }
+        if record_loss(driver, event).await {
+            return effect;
+        }
         // Another fault on the same nodes may have removed what the evidence rests on.
         let undisturbed = nested == run.locks.nested_within(driver.index);
         // The evidence of a storm is all that has happened in it.
         let is_storm = driver.fault.kind.family() == FaultFamily::Storm;
-        if applied.is_ok() && (undisturbed || is_storm || effect != Effect::Proven) {
+        // Among containers a cut may begin to leak, and a paused operator may be replaced.
+        let may_lapse = run.cx.cluster.orchestrator().is_some()
+            && matches!(
+                driver.fault.kind.family(),
+                FaultFamily::Partition | FaultFamily::ControlPlane
+            );
+        if applied.is_ok() && (undisturbed || is_storm || may_lapse || effect != Effect::Proven) {
             let evidence = conclude(driver.fault.nemesis.verify(&run.cx, choice, name).await);
+            if record_loss(driver, event).await {
+                return effect;
+            }
             // So may a store that has given up because of the fault. The first evidence then stands.
             let is_lost = effect == Effect::Proven && evidence.effect != Effect::Proven;
             let stops_store = driver.fault.footprint().restarts_services();
-            if !is_lost || stops_store || run.node_with_exit(&choice.nodes).await.is_none() {
+            if !is_lost
+                || stops_store
+                || may_lapse
+                || run.node_with_exit(&choice.nodes).await.is_none()
+            {
                 driver.record(event, FaultAction::Hold, Some(evidence)).await;
             }
         }
@@ -461,6 +481,15 @@ impl AnnouncedInjection<'_> {
         driver.run.locks.unlock(driver.index);
         result
     }
+}
+
+/// Records that a fault has ended with one of its members, and returns whether it has. The first evidence then stands.
+async fn record_loss(driver: &mut Driver<'_>, event: &FaultEvent) -> bool {
+    let loss = driver.struck.loss(&driver.run.cx).await;
+    let Some((loss, mut evidence)) = loss.zip(driver.evidence.clone()) else { return false };
+    evidence.summary += &format!("; it ended when {loss}");
+    driver.record(event, FaultAction::Hold, Some(evidence)).await;
+    true
 }
 
 /// Waits until every service of `nodes` has a process.

@@ -70,6 +70,7 @@ impl Executor {
         let own_outages = Arc::new(OwnOutages::new(run.clone()).await?);
         let demanded = Vec::from_iter(plan.faults.demanded().into_iter().cloned());
         pool.check_nodes(NodeCheck::Prepare, &run.cx, &demanded).await?;
+        pool.revise_effects(&run.shared.guarantees, &demanded);
         let demands = Demands::of(plan, WaiverForecast::new(plan, &*run.cx.system));
         Ok(Self {
             scenario: plan.faults.experiments().cloned().unwrap_or_default(),
@@ -241,7 +242,11 @@ impl<'a> Course<'a> {
         let Executor { pool, demands, is_drawn, .. } = self.executor;
         let exceeds = |target| demands.forecast.exceeds_tolerance(target, pool.effect(spec));
         if *is_drawn {
-            return exceeds(spec.target.as_ref());
+            return exceeds(if pool.hits_cluster(spec) {
+                Some(&Target::All)
+            } else {
+                spec.target.as_ref()
+            });
         }
         !experiment.is_optional && exceeds(Some(&Target::All))
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use deposed_core::scenario::{Experiment, ExperimentPart, Role, Scenario, Step};
-use deposed_core::{FaultContext, FaultError, FaultFamily, FaultSpec, InputError};
+use deposed_core::{FaultContext, FaultError, FaultFamily, FaultSpec, Guarantees, InputError};
 use deposed_history::Disturbance;
 use futures_util::future::join_all;
 use tokio::sync::Mutex;
@@ -59,6 +59,7 @@ pub(crate) struct Pool {
 struct Entry {
     need: String,
     footprint: Footprint,
+    hits_cluster: bool,
     copies: Vec<Mutex<Fault>>,
 }
 
@@ -91,11 +92,12 @@ impl Pool {
             let first = build(&spec)?;
             let need = first.need();
             let footprint = first.footprint();
+            let hits_cluster = first.kind.abilities.hits_cluster;
             let mut copies = vec![Mutex::new(first)];
             while copies.len() < count.min(COPIES_MAX) {
                 copies.push(Mutex::new(build(&spec)?));
             }
-            pool.entries.insert(spec, Entry { need, footprint, copies });
+            pool.entries.insert(spec, Entry { need, footprint, hits_cluster, copies });
         }
         Ok(pool)
     }
@@ -114,6 +116,11 @@ impl Pool {
     /// Returns what a fault does to its nodes.
     pub(super) fn effect(&self, spec: &FaultSpec) -> Disturbance {
         self.entries[spec].footprint.effect
+    }
+
+    /// Returns whether a fault affects every node without naming a target.
+    pub(super) fn hits_cluster(&self, spec: &FaultSpec) -> bool {
+        self.entries[spec].hits_cluster
     }
 
     /// Returns whether an experiment has a fault that cannot share a process with a clock fault's tracer.
@@ -141,7 +148,7 @@ impl Pool {
             for fault in entry.copies.iter_mut().map(Mutex::get_mut) {
                 checking.push(async move {
                     let result = match check {
-                        NodeCheck::Prepare => fault.nemesis.prepare(cx).await,
+                        NodeCheck::Prepare => fault.prepare(cx).await,
                         NodeCheck::Baseline => fault.nemesis.baseline(cx).await,
                     };
                     let result = result.map_err(|error| fault.qualify(error));
@@ -160,5 +167,23 @@ impl Pool {
             }
         }
         Ok(())
+    }
+
+    /// Takes over the effects that the faults have turned out to have. If one costs a member its data unasked,
+    /// the run goes without it, unless the store tolerates that at any time.
+    pub(super) fn revise_effects(&mut self, tolerated: &Guarantees, demanded: &[FaultSpec]) {
+        for (spec, entry) in &mut self.entries {
+            let fault = entry.copies[0].get_mut();
+            let declared = std::mem::replace(&mut entry.footprint, fault.footprint());
+            let loses_data =
+                entry.footprint.effect.damages_data() && !declared.effect.damages_data();
+            let is_tolerated =
+                tolerated.tolerates_lost_disks.at_any_time && !fault.hits_all_nodes();
+            if loses_data && !is_tolerated && !demanded.iter().any(|own| own.kind == spec.kind) {
+                let reason = "a member that is replaced would lose its data, which is beyond tolerates_lost_disks; \
+                              put `data` on a persistent volume";
+                self.unsupported.insert(entry.need.clone(), reason.into());
+            }
+        }
     }
 }

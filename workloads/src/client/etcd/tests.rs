@@ -61,7 +61,8 @@ async fn server(script: Script) -> (Arc<dyn Endpoint>, Arc<AtomicUsize>) {
 
 fn endpoint(listener: &TcpListener, timeout: Duration) -> Arc<dyn Endpoint> {
     let addr = listener.local_addr().unwrap();
-    (KIND.endpoint)(EndpointConfig { addr, settings: BTreeMap::new(), timeout }).unwrap()
+    (KIND.endpoint)(EndpointConfig { addr, settings: BTreeMap::new(), timeout, service: None })
+        .unwrap()
 }
 
 /// Makes a listener's address refuse connections. Closing it is not enough: a process that another

@@ -99,7 +99,8 @@ fn endpoint(sentinels: &[SocketAddr]) -> Arc<dyn Endpoint> {
     ];
     let settings = BTreeMap::from(settings.map(|(name, value)| (name.into(), value)));
     let timeout = Duration::from_secs(30);
-    (KIND.endpoint)(EndpointConfig { addr: sentinels[0], settings, timeout }).unwrap()
+    (KIND.endpoint)(EndpointConfig { addr: sentinels[0], settings, timeout, service: None })
+        .unwrap()
 }
 
 async fn append(client: &mut Box<dyn Client>) -> Result<Value, ClientError> {
@@ -190,7 +191,8 @@ fn settings_are_checked() {
         let settings = [("nodes", nodes), ("port", port), ("master", "main")];
         let settings = BTreeMap::from(settings.map(|(k, v)| (k.to_owned(), v.to_owned())));
         let addr = "127.0.0.1:1".parse().unwrap();
-        let plan = EndpointConfig { addr, settings, timeout: Duration::from_secs(1) };
+        let plan =
+            EndpointConfig { addr, settings, timeout: Duration::from_secs(1), service: None };
         (KIND.endpoint)(plan).err().map(|error| error.to_string()).unwrap_or_default()
     };
     assert!(wrong("n1", "1").contains("NAME=ADDRESS:PORT"));

@@ -54,6 +54,9 @@ impl Protocol for MySql {
     };
     /// A deadlock, which is also how Galera reports a conflict between nodes.
     const CONFLICTS: &'static [&'static str] = &["1213"];
+    const IDENTITY: &'static str = "SELECT @@hostname";
+    /// It also ends an idle session, but only after that has expired.
+    const IDLE_LIMIT: &'static str = "SET SESSION wait_timeout = 4";
 
     async fn connect(&self, addr: SocketAddr) -> Result<Box<dyn Wire>, SqlError> {
         let tls = self.tls.as_ref().map(|tls| {

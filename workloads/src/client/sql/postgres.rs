@@ -59,6 +59,8 @@ impl Protocol for Postgres {
     };
     /// A serialization failure, and a deadlock.
     const CONFLICTS: &'static [&'static str] = &["40001", "40P01"];
+    const IDENTITY: &'static str = "SELECT host(inet_server_addr())";
+    const IDLE_LIMIT: &'static str = "SET idle_in_transaction_session_timeout = 1000";
 
     async fn connect(&self, addr: SocketAddr) -> Result<Box<dyn Wire>, SqlError> {
         let mut login = self.login.clone();

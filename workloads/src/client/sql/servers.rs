@@ -3,14 +3,16 @@
 //! A client stays on its own node, unless the description has a `primary_query`. Then, like libpq with
 //! `target_session_attrs=primary`, it uses the first server that answers that query with a row, starting
 //! with its own node. Single reads and `replica-txn` go where `reads` and `replica_reads` say.
+//! A Kubernetes Service takes the place of the search for the primary.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use async_trait::async_trait;
 use deposed_core::{
-    CONFLICT, Endpoint, EndpointConfig, PrimaryReport, SettingError, StatusError, StatusQuery,
+    CONFLICT, Endpoint, EndpointConfig, PrimaryReport, ServiceRoute, SettingError, StatusError,
+    StatusQuery,
 };
 use deposed_history::Server;
 
@@ -18,19 +20,16 @@ use super::dialect::{Dialect, statements};
 use super::tables::{TableConnection, Tables};
 use crate::client::ClientOperation;
 use crate::client::driver::{
-    Connection, Destination, Driver, DriverEndpoint, DriverError, nodes, query_status,
+    Connection, Destination, Driver, DriverEndpoint, DriverError, REMOTE_LIFETIME, nodes,
+    query_status,
 };
-
-/// The age at which a connection to another node is replaced, as a pool would. Otherwise no client
-/// would find a second primary while the first still answers.
-const REMOTE_LIFETIME: Duration = Duration::from_secs(3);
 
 /// The settings of both clients.
 #[rustfmt::skip]
 pub(super) const SETTINGS: &[&str] = &[
     "database", "user", "password", "ca_file", "server_name", "table", "isolation", "nodes", "primary_query",
     "ready_query", "replica_reads", "certain_errors", "on_connect", "begin", "create_table", "create_list_table",
-    "upsert", "concat", "for_update", "reads",
+    "upsert", "concat", "for_update", "reads", "short_locks",
 ];
 
 /// A row as text. `NULL` is empty.
@@ -42,6 +41,10 @@ pub(super) trait Protocol: Send + Sync + 'static {
     const DIALECT: Dialect<&'static str>;
     /// The codes of the errors with which every such server aborts a transaction, and asks for a retry.
     const CONFLICTS: &'static [&'static str];
+    /// The query for the server's own address or host name.
+    const IDENTITY: &'static str;
+    /// The statement after which the server soon ends a transaction whose client is silent.
+    const IDLE_LIMIT: &'static str;
 
     async fn connect(&self, addr: SocketAddr) -> Result<Box<dyn Wire>, SqlError>;
 }
@@ -74,7 +77,8 @@ pub(super) struct Session {
 
 /// A server's role when a session began. It holds for the session, since a demotion closes connections.
 struct Role {
-    node: String,
+    /// `None` for a server behind a Service that is not known as a member.
+    node: Option<String>,
     is_primary: bool,
     epoch: Option<u64>,
 }
@@ -86,7 +90,7 @@ impl Session {
 
     pub(super) fn server(&self) -> Option<Server<'_>> {
         let role = self.role.as_ref()?;
-        Some(Server { node: &role.node, epoch: role.epoch, leader: role.is_primary })
+        Some(Server { node: role.node.as_ref()?, epoch: role.epoch, leader: role.is_primary })
     }
 
     pub(super) async fn execute(&mut self, sql: &str) -> Result<Vec<Row>, DriverError> {
@@ -105,6 +109,8 @@ struct Servers<P> {
     /// The names and addresses of the servers, starting with the client's own.
     nodes: Vec<(String, SocketAddr)>,
     own: SocketAddr,
+    /// The address of the Service that leads to the primary, if there is one.
+    service: Option<(SocketAddr, ServiceRoute)>,
     on_connect: String,
     primary_query: Option<String>,
     ready_query: String,
@@ -118,10 +124,12 @@ pub(super) fn endpoint<P: Protocol>(
     protocol: P,
     config: &EndpointConfig,
 ) -> Result<Arc<dyn Endpoint>, SettingError> {
+    let own = config.service.as_ref().map_or(config.addr, |route| route.member_addr);
     let servers = Servers {
         protocol,
-        nodes: nodes(config)?,
-        own: config.addr,
+        nodes: nodes(&EndpointConfig { addr: own, ..config.clone() })?,
+        own,
+        service: config.service.clone().map(|route| (config.addr, route)),
         on_connect: config.optional("on_connect").unwrap_or_default().into(),
         primary_query: config.optional("primary_query").map(String::from),
         ready_query: config.optional("ready_query").unwrap_or("SELECT 1").into(),
@@ -159,10 +167,33 @@ impl<P: Protocol> Servers<P> {
             let row = session.execute(query).await?.pop();
             let node = self.nodes.iter().find(|(_, known)| *known == addr);
             session.role = Some(Role {
-                node: node.map_or_else(|| addr.ip().to_string(), |(name, _)| name.clone()),
+                node: Some(node.map_or_else(|| addr.ip().to_string(), |(name, _)| name.clone())),
                 is_primary: row.is_some(),
                 epoch: row.and_then(|row| row.first()?.parse().ok()),
             });
+        }
+        Ok(session)
+    }
+
+    /// Connects through a Service. A session that has reached the client's own member stays open, since an
+    /// old primary goes on serving those on its own host.
+    async fn connect_through(
+        &self,
+        addr: SocketAddr,
+        route: &ServiceRoute,
+    ) -> Result<Session, DriverError> {
+        let mut session = self.connect(addr).await?;
+        // Not every server of the protocol knows the query.
+        let identity = session.execute(P::IDENTITY).await.unwrap_or_default().concat().concat();
+        let member = route.names.find(&identity);
+        if member.as_ref().is_none_or(|member| *member == route.member) {
+            session.expires = None;
+        }
+        if let Some(role) = &mut session.role {
+            if !role.is_primary {
+                return Err(DriverError::Rejected("the Service leads to a standby".into()));
+            }
+            role.node = member;
         }
         Ok(session)
     }
@@ -216,10 +247,20 @@ impl<P: Protocol> Driver for Servers<P> {
 
     async fn open_to(&self, destination: Destination) -> Result<Box<dyn Connection>, DriverError> {
         let mut session = match destination {
+            Destination::Primary if let Some((addr, route)) = &self.service => {
+                // The Service may still lead to a member that is cut off.
+                let session = query_status(self.connect_through(*addr, route)).await;
+                session.map_err(|error| DriverError::Rejected(error.to_string()))?
+            }
             Destination::Primary if self.primary_query.is_some() => self.find_primary().await?,
             Destination::Primary | Destination::OwnNode => self.connect(self.own).await?,
             Destination::Replica => self.find_standby().await?,
         };
+        // Only a session with another node can be cut off.
+        if self.tables.needs_short_locks && session.expires.is_some() {
+            // Not every server of the protocol knows the setting.
+            let _ = session.execute(P::IDLE_LIMIT).await;
+        }
         match destination {
             Destination::Primary => self.tables.create_missing(&mut session).await?,
             _ => self.tables.await_creation(&mut session).await,

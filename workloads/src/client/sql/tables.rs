@@ -37,6 +37,11 @@ pub(super) struct Tables {
     main: String,
     isolation: &'static str,
     dialect: Dialect,
+    /// Whether a client can be cut off in a transaction. Its locks would then stop the clients that an old
+    /// primary still serves, and hide the loss of their writes.
+    pub(super) needs_short_locks: bool,
+    /// Whether the description leaves `begin` and `upsert` alone, so that a write needs no transaction.
+    has_usual_writes: bool,
 }
 
 impl Tables {
@@ -52,6 +57,8 @@ impl Tables {
             main: name.replace(|c: char| !c.is_ascii_alphanumeric(), "_"),
             isolation: config.choice("isolation", &levels)?,
             dialect,
+            has_usual_writes: config.optional("begin").or(config.optional("upsert")).is_none(),
+            needs_short_locks: config.choice("short_locks", &[("false", false), ("true", true)])?,
         })
     }
 
@@ -122,7 +129,7 @@ impl Connection for TableConnection {
         attempt: &mut Attempt,
     ) -> Result<Value, ClientError> {
         let Self { tables, session, used_index } = self;
-        let mut sql = Statements { tables, session, attempt, used_index };
+        let mut sql = Statements { tables, session, attempt, used_index, is_in_transaction: false };
         match ClientOperation::parse(op)? {
             read if read.is_single_read() => sql.apply(op).await,
             ClientOperation::ReplicaTxn(_) => sql.apply(op).await,
@@ -132,6 +139,13 @@ impl Connection for TableConnection {
             | ClientOperation::RegisterTxn(_)
             | ClientOperation::BankTransfer { .. }
             | ClientOperation::BankRead { .. } => sql.transact(tables.isolation, op).await,
+            ClientOperation::Write { .. }
+            | ClientOperation::WriteText { .. }
+            | ClientOperation::Append { .. }
+                if tables.needs_short_locks && tables.has_usual_writes =>
+            {
+                sql.apply(op).await
+            }
             // These lock their one row, so a stronger level would only add aborts.
             _ => sql.transact("READ COMMITTED", op).await,
         }
@@ -144,6 +158,7 @@ struct Statements<'a> {
     session: &'a mut Session,
     attempt: &'a mut Attempt,
     used_index: &'a mut bool,
+    is_in_transaction: bool,
 }
 
 impl Statements<'_> {
@@ -152,6 +167,7 @@ impl Statements<'_> {
         if begin.is_empty() {
             return self.apply(op).await;
         }
+        self.is_in_transaction = true;
         let transaction = async {
             for statement in statements(&begin) {
                 self.run(statement).await?;
@@ -407,7 +423,7 @@ impl Statements<'_> {
 
     /// Runs a statement that changes rows. Without a transaction around it, its outcome can be unknown.
     async fn change(&mut self, sql: &str) -> Result<(), ClientError> {
-        if self.tables.dialect.begin.is_empty() {
+        if !self.is_in_transaction {
             return self.attempt.mutate(self.session.execute(sql)).await.map(drop);
         }
         self.run(sql).await.map(drop)

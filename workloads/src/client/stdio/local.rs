@@ -44,7 +44,8 @@ impl ClientSpec {
             ClientSource::BuiltIn { kind, addr } => {
                 let settings = self.settings.clone();
                 let timeout = own_timeout(self.op_timeout);
-                (kind.endpoint)(EndpointConfig { addr, settings, timeout })
+                let service = self.service_route(addr);
+                (kind.endpoint)(EndpointConfig { addr, settings, timeout, service })
             }
             ClientSource::Program { argv, dir, .. } => {
                 let endpoint = ProgramEndpoint {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed_core::{Client, ClientError, Invocation, Node, OpSet, UNPARSED};
+use deposed_core::{Client, ClientError, Invocation, MemberNames, Node, OpSet, UNPARSED};
 use deposed_history::{PRECONDITION, Server, Value};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::json;
@@ -223,6 +223,7 @@ pub(super) fn client_of(program: Box<dyn Program>, spec: &ClientSpec) -> Box<dyn
         program: Some(program),
         op_timeout: spec.op_timeout,
         nodes: spec.nodes.clone(),
+        member_names: spec.member_names.clone(),
         last_id: 0,
         last_reply: None,
         suspended: false,
@@ -233,6 +234,7 @@ struct ProgramClient {
     program: Option<Box<dyn Program>>,
     op_timeout: Duration,
     nodes: Vec<Node>,
+    member_names: Option<MemberNames>,
     last_id: u64,
     last_reply: Option<Reply>,
     suspended: bool,
@@ -284,7 +286,7 @@ impl Client for ProgramClient {
         };
         let explain =
             |why| format!("the reply to {} was `{}`: {why}", excerpt(&request), excerpt(&line));
-        let reply = parse_reply(id, &line, &self.nodes)
+        let reply = parse_reply(id, &line, &self.nodes, self.member_names.as_ref())
             .map_err(|why| ClientError::Protocol(explain(why)))?;
         let value = reply.value.clone();
         let result = outcome(op, self.last_reply.insert(reply)).map_err(|why| match value {
@@ -322,7 +324,12 @@ impl Client for ProgramClient {
 }
 
 /// Parses the reply to request `id`, or explains how the line violates the protocol.
-fn parse_reply(id: u64, line: &str, nodes: &[Node]) -> Result<Reply, String> {
+fn parse_reply(
+    id: u64,
+    line: &str,
+    nodes: &[Node],
+    member_names: Option<&MemberNames>,
+) -> Result<Reply, String> {
     let mut reply: Reply = serde_json::from_str(line).map_err(|error| {
         let example = json!({ "id": id, "type": "ok" });
         format!("{error}; a reply looks like {example}, and logging belongs on standard error")
@@ -330,10 +337,16 @@ fn parse_reply(id: u64, line: &str, nodes: &[Node]) -> Result<Reply, String> {
     if reply.id != id {
         return Err(format!("its id must be {id}"));
     }
-    if let Some(word) = &mut reply.node {
+    if let Some(word) = &reply.node {
         let node = nodes.iter().find(|node| *node.name == *word || node.addr.to_string() == *word);
-        let node = node.ok_or("`node` must be the name or address of one of the `nodes`")?;
-        *word = node.name.to_string();
+        reply.node = match (node, member_names) {
+            (Some(node), _) => Some(node.name.to_string()),
+            // The orchestrator may not have told of a new container yet.
+            (None, Some(names)) => names.find(word),
+            (None, None) => {
+                return Err("`node` must be the name or address of one of the `nodes`".into());
+            }
+        };
     } else if reply.epoch.is_some() {
         return Err("`epoch` needs `node`, the node that served the operation".into());
     }

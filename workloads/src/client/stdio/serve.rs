@@ -30,7 +30,12 @@ pub async fn serve_client(
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     let Some(hello) = lines.next_line().await? else { return Ok(()) };
     let Hello { process, settings, .. } = serde_json::from_str(&hello)?;
-    let config = EndpointConfig { addr, settings, timeout: Duration::from_millis(timeout_ms) };
+    let config = EndpointConfig {
+        addr,
+        settings,
+        timeout: Duration::from_millis(timeout_ms),
+        service: None,
+    };
     let endpoint = match (kind.endpoint)(config) {
         Ok(endpoint) => endpoint,
         // The controller shows a malformed handshake to the user.

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use deposed_core::{ClientKind, Node, OpSet};
+use deposed_core::{ClientKind, MemberNames, Node, OpSet, ServiceRoute};
 
 /// The `[client]` section of a `system.toml`, rendered for one node.
 #[derive(Debug, Clone)]
@@ -23,6 +23,20 @@ pub struct ClientSpec {
     pub supports: OpSet,
     /// The time allowed for one operation.
     pub op_timeout: Duration,
+    /// The other names of the nodes, if they are members of a store in containers.
+    pub member_names: Option<MemberNames>,
+}
+
+impl ClientSpec {
+    /// Returns the route of a client that connects to `addr`, if that leads to a Service.
+    pub(super) fn service_route(&self, addr: SocketAddr) -> Option<ServiceRoute> {
+        let names = self.member_names.clone()?;
+        (Some(addr.ip()) == self.node.client_addr).then(|| ServiceRoute {
+            member: self.node.name.to_string(),
+            member_addr: SocketAddr::new(self.node.addr, addr.port()),
+            names,
+        })
+    }
 }
 
 /// The implementation of a client.

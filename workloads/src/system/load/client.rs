@@ -5,14 +5,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use deposed_core::{
-    ClientKind, Endpoint, Node, OpSet, Package, RETRIES_SETTING, ReadRecords, SystemSource, quote,
+    ClientKind, Endpoint, MemberNames, Node, OpSet, Package, RETRIES_SETTING, ReadRecords,
+    ServicePort, SystemSource, quote,
 };
 
 use super::options::SystemOptions;
 use super::template::Renderer;
 use crate::client::{
     BundledProgram, ClientSource, ClientSpec, FEATURES, KINDS, PRIMARIES, PROGRAMS, READY,
-    own_timeout,
+    ThroughService, own_timeout,
 };
 use crate::system::schema::SystemFile;
 use crate::system::spanned::Spanned;
@@ -104,6 +105,26 @@ pub(super) fn render(
     log: String,
     r: &mut Renderer<'_>,
 ) -> Option<(ClientSpec, Arc<dyn Endpoint>)> {
+    let (spec, service) = render_for(file, source, nodes, options, log.clone(), r)?;
+    if file.containers.is_none() || r.node.client_addr.is_none() {
+        return Some((spec, service));
+    }
+    let direct = Vec::from_iter(nodes.iter().map(|node| Node::new(node.name.clone(), node.addr)));
+    r.define_nodes(&direct);
+    let of_member = render_for(file, source, &direct, options, log, r);
+    r.define_nodes(nodes);
+    Some((spec, Arc::new(ThroughService { service, member: of_member?.1 })))
+}
+
+/// Renders a client that reaches the cluster at the addresses of `nodes`.
+fn render_for(
+    file: &SystemFile,
+    source: &SystemSource,
+    nodes: &[Node],
+    options: &SystemOptions,
+    log: String,
+    r: &mut Renderer<'_>,
+) -> Option<(ClientSpec, Arc<dyn Endpoint>)> {
     let at = &file.client;
     let section = file.client.get_ref();
     let mut supports = supports(file, &options.client_kinds);
@@ -124,8 +145,14 @@ pub(super) fn render(
             r.check("client", at, confined_to_run(kind, &settings, &options.run_id));
         }
         if kind.settings().contains(&"nodes") {
-            let servers = r.nodes_with_role(section.role.as_ref());
+            let mut servers = r.nodes_with_role(section.role.as_ref());
+            if file.containers.is_some() {
+                servers.iter_mut().for_each(|member| member.client_addr = None);
+            }
             settings.entry("nodes".into()).or_insert_with(|| node_list(&servers, r.node, addr));
+        }
+        if file.containers.is_some() && kind.settings().contains(&"short_locks") {
+            settings.entry("short_locks".into()).or_insert("true".into());
         }
         match kind {
             Kind::BuiltIn(kind) => ClientSource::BuiltIn { kind, addr },
@@ -139,7 +166,7 @@ pub(super) fn render(
         if supports.is_empty() {
             r.error("client", at, "a client program needs the top-level list `supports`");
         }
-        if options.clients_on_nodes && section.on_nodes.is_empty() {
+        if options.clients_on_nodes && section.on_nodes.is_empty() && file.containers.is_none() {
             r.error("client", at, "`--clients on-nodes` needs `on_nodes`, the command on a node");
         }
         supports.extend(status_queries(file).map(str::to_owned));
@@ -158,7 +185,8 @@ pub(super) fn render(
     };
     let spec = ClientSpec {
         source,
-        node: r.node.clone(),
+        node: nodes.iter().find(|node| node.name == r.node.name)?.clone(),
+        member_names: file.containers.is_some().then(MemberNames::default),
         nodes: nodes.to_vec(),
         settings,
         supports,
@@ -252,7 +280,24 @@ fn address(file: &SystemFile, r: &mut Renderer<'_>) -> Option<SocketAddr> {
     let addr = text
         .parse()
         .map_err(|_| format!("`{text}` is not an address with a port, such as 10.0.0.1:2379"));
-    r.check("client.endpoint", endpoint, addr)
+    let addr: SocketAddr = r.check("client.endpoint", endpoint, addr)?;
+    if file.containers.is_some() && ![r.node.addr, r.node.client_addr()].contains(&addr.ip()) {
+        let message = "with [containers], the address must be {{ node.client_addr }}; to go \
+                       through a Service, name it in `containers.service`";
+        r.error("client.endpoint", endpoint, message);
+    }
+    // Without a relay on that port, the client would reach a server of the controller itself.
+    let port = ServicePort::Tcp(addr.port());
+    if file.containers.is_some()
+        && !super::services::ports(file, r).values().any(|one| *one == port)
+    {
+        r.error(
+            "client.endpoint",
+            endpoint,
+            format!("add its port {port} to the service's `ports`"),
+        );
+    }
+    Some(addr)
 }
 
 /// Returns the default of the setting `nodes`: all `servers`, reached as `own` is at `endpoint`.

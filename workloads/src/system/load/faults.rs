@@ -8,11 +8,14 @@ use deposed_core::{
     quote,
 };
 
+use super::options::is_secret;
 use super::template::Renderer;
 use crate::system::schema::{IDENTIFIER_RULE, SystemFile, is_identifier};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 const DEFAULT_MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The start of a script in a container, whose root may be read-only.
+const ENTER_SCRATCH_DIR: &str = "set -e; mkdir -p /dev/shm/deposed; cd /dev/shm/deposed";
 
 /// Lists the faults of a file, without scripts.
 pub(super) fn declare(file: &SystemFile) -> Vec<CustomFault> {
@@ -48,6 +51,33 @@ pub(super) fn declare_recovery(file: &SystemFile) -> Option<RecoveryProcedure> {
     Some(RecoveryProcedure { scripts: BTreeMap::new(), timeout, after: section.after.clone() })
 }
 
+/// Reports the commands that need the node's file of commands, which a container cannot see.
+fn refuse_in_containers(file: &SystemFile, r: &mut Renderer<'_>) {
+    let mut commands = Vec::new();
+    for (name, fault) in &file.faults {
+        let steps = [&fault.inject, &fault.verify].into_iter().chain(&fault.heal);
+        commands.extend(steps.chain(&fault.verify_healed).map(|at| (format!("faults.{name}"), at)));
+    }
+    commands.extend(file.recover.iter().map(|section| ("recover.run".into(), &section.run)));
+    commands
+        .extend(file.membership.iter().map(|section| ("membership.list".into(), &section.list)));
+    for (field, command) in commands {
+        if command.contains("deposed_service") {
+            r.error(&field, command, "a container has no `deposed_service`");
+        }
+        for (name, option) in &file.options {
+            let uses = [format!("options.{name}"), format!("['{name}']"), format!("[\"{name}\"]")];
+            if is_secret(name, option) && uses.iter().any(|text| command.contains(text)) {
+                let message = format!(
+                    "with [containers] this command is recorded, so it cannot have the secret \
+                     `{name}`; read it from the container's environment or files"
+                );
+                r.error(&field, command, message);
+            }
+        }
+    }
+}
+
 /// Adds the node's scripts to `faults`, `membership` and `recovery`, and returns the path and contents of the
 /// file that they call. The commands are kept on the node because they may contain secrets.
 pub(super) fn render(
@@ -61,7 +91,14 @@ pub(super) fn render(
     let state = NodeState::new(&file.name, r.node);
     let path = state.path("faults/commands.sh");
     let mut cases = String::new();
+    let is_container = file.containers.is_some();
+    if is_container {
+        refuse_in_containers(file, r);
+    }
     let mut add_case = |case: &str, command: String| {
+        if is_container {
+            return format!("{ENTER_SCRATCH_DIR}\n{command}");
+        }
         cases += &format!("{case}) eval {} ;;\n", quote(&command));
         format!("sh -e {} {case}", quote(&path))
     };
@@ -91,10 +128,10 @@ pub(super) fn render(
             inject: add("inject", &section.inject),
             verify: add("verify", &section.verify),
             // After teardown there is nothing left to heal.
-            heal: section
-                .heal
-                .as_ref()
-                .map(|heal| format!("[ ! -e {} ] || {}", quote(&path), add("heal", heal))),
+            heal: section.heal.as_ref().map(|heal| match is_container {
+                true => add("heal", heal),
+                false => format!("[ ! -e {} ] || {}", quote(&path), add("heal", heal)),
+            }),
             verify_healed: section
                 .verify_healed
                 .as_ref()

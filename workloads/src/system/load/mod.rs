@@ -1,6 +1,7 @@
 //! Validation and rendering of a `system.toml` for a cluster. All errors are reported together.
 
 mod client;
+mod containers;
 mod faults;
 mod image;
 mod init;
@@ -23,7 +24,6 @@ use super::source::LoadError;
 use super::spanned::Spanned;
 pub use image::{DeclaredImages, check_takes_image, declared_images};
 pub use options::SystemOptions;
-pub use services::exportable;
 use template::Renderer;
 
 /// Parses the part of a description that depends on neither nodes nor options.
@@ -31,11 +31,12 @@ use template::Renderer;
 /// # Errors
 /// [`LoadError::Invalid`] with the position of the first error in its syntax or structure.
 pub fn describe_source(source: &SystemSource) -> Result<SystemSummary, LoadError> {
-    Ok(summarize(&SystemFile::parse(source)?, &SystemOptions::default()))
+    Ok(summarize(&SystemFile::parse(source)?, source, &SystemOptions::default()))
 }
 
 /// Renders a description for `nodes`. Needs neither the nodes nor the files to upload, so a system
-/// can be rebuilt from a plan on another machine.
+/// can be rebuilt from a plan on another machine. A store in containers is rendered for its
+/// [members](DescribedSystem::nodes) instead.
 ///
 /// # Errors
 /// [`LoadError::Invalid`] if the description does not parse, or with all errors in its templates
@@ -48,7 +49,21 @@ pub fn load_source(
     let file = SystemFile::parse(source)?;
     let (values, mut errors) = options::resolve(&file, &options.set);
     errors.extend(declared_images(source).err().map(|error| error.to_string()));
-    let mut summary = summarize(&file, options);
+    let mut summary = summarize(&file, source, options);
+    let mut members = None;
+    if let Some((at, declared)) = file.containers.as_ref().zip(summary.info.containers.as_mut()) {
+        containers::check_members(&declared.members).map_err(|message| {
+            let message = format!("containers.members: {message}");
+            LoadError::Invalid(vec![locate(source, at.members.span().start, &message)])
+        })?;
+        let without_service = containers::members(declared, &options.cluster);
+        let mut r = Renderer::new(&file, &without_service, 0, &values, options);
+        containers::render(at, declared, &mut r);
+        containers::refuse_the_rest(&file, at, options, &mut r);
+        errors.extend(r.errors.iter().map(|(offset, message)| locate(source, *offset, message)));
+        members = Some(containers::members(declared, &options.cluster));
+    }
+    let nodes = members.as_deref().unwrap_or(nodes);
     let mut guarantees = Guarantees::default();
     let mut configs = Vec::new();
     let mut statements = Vec::new();
@@ -96,7 +111,7 @@ pub fn load_source(
             || options.upgrade.is_some())
     {
         refuse(
-            "a system with a `unit` is tested as it is deployed, so it cannot have [install], files, --upgrade-to, --store-image, --store-version or --store-path",
+            "a system with a `unit`, or with [containers] and no `up`, is tested as it is deployed, so it cannot have [install], files, --upgrade-to, --store-image, --store-version or --store-path",
         );
     }
     if !configs.is_empty() && configs.len() == nodes.len() {
@@ -143,8 +158,11 @@ fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
-fn summarize(file: &SystemFile, options: &SystemOptions) -> SystemSummary {
+fn summarize(file: &SystemFile, source: &SystemSource, options: &SystemOptions) -> SystemSummary {
     let texts = |all: &[Spanned<String>]| all.iter().map(|text| text.to_string()).collect();
+    let containers = containers::declare(file, source);
+    let mut defaults = file.defaults.clone();
+    defaults.nodes = defaults.nodes.or(containers.as_ref().map(containers::lab_hosts));
     let info = SystemInfo {
         name: file.name.get_ref().clone(),
         about: file.about.clone(),
@@ -156,7 +174,8 @@ fn summarize(file: &SystemFile, options: &SystemOptions) -> SystemSummary {
         client_files: file.client.files.clone(),
         crash_patterns: texts(&file.logs.crash),
         shutdown_patterns: texts(&file.logs.shutdown),
-        defaults: file.defaults.clone(),
+        defaults,
+        containers,
         min_nodes: file.min_nodes,
         lab_disk_gib: file.lab_disk_gib,
         op_timeout: file.client.op_timeout,
@@ -284,7 +303,7 @@ fn render_node(
     let serves_clients = r.has_role(file.client.role.as_ref());
     let client_log = services.first_mut().map_or("/dev/null".to_owned(), |service| {
         let log = format!("{}/clients.log", service.log_dir);
-        service.logs.push(log.clone());
+        service.logs.extend((!service.is_container).then(|| log.clone()));
         log
     });
     let (client, endpoint) = client::render(file, source, nodes, options, client_log, r)?;

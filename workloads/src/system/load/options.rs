@@ -6,7 +6,7 @@ use std::time::Duration;
 use deposed_core::{ClientKind, StoreBuild, UpgradePlan};
 
 use crate::system::node_config::NodeConfig;
-use crate::system::schema::{ScalarValue, SystemFile};
+use crate::system::schema::{ScalarValue, SystemFile, SystemOption};
 
 /// The inputs for loading a system, besides its description and the nodes.
 #[derive(Debug, Clone)]
@@ -31,6 +31,8 @@ pub struct SystemOptions {
     pub client_kinds: Vec<ClientKind>,
     /// The template variable `run_id`, which keeps the keys of runs on an attached store apart.
     pub run_id: String,
+    /// A text that tells the cluster from the others of this controller, such as the path of its file.
+    pub cluster: String,
 }
 
 impl SystemOptions {
@@ -52,6 +54,7 @@ impl Default for SystemOptions {
             other_images: BTreeMap::new(),
             upgrade: None,
             client_kinds: Vec::new(),
+            cluster: String::new(),
             run_id: std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros().to_string(),
         }
     }
@@ -118,7 +121,7 @@ pub(super) fn secrets(
     let mut public = BTreeSet::new();
     for (name, option) in &file.options {
         let enumerated = !option.values.is_empty();
-        if option.secret.unwrap_or(!enumerated && is_secret_name(name)) {
+        if is_secret(name, option) {
             secret.extend([&option.default].into_iter().chain(values.get(name)));
         } else if enumerated || option.secret.is_some() {
             public.extend(values.get(name));
@@ -155,6 +158,10 @@ pub(super) fn secrets(
         secret.extend(passwords.filter(|password| !public.contains(&password.to_string())));
     }
     secret.into_iter().filter(|value| !value.is_empty()).map(Into::into).collect()
+}
+
+pub(super) fn is_secret(name: &str, option: &SystemOption) -> bool {
+    option.secret.unwrap_or(option.values.is_empty() && is_secret_name(name))
 }
 
 fn is_secret_name(name: &str) -> bool {

@@ -37,8 +37,10 @@ pub(super) fn render(
     for (stage, (name, field, section)) in sections.iter().enumerate() {
         let subdirectory = if sections.len() > 1 { format!("/{name}") } else { String::new() };
         let mut service = Service::new(&file.name, r.node, name, "");
+        service.is_container = file.containers.is_some();
         service.data = match &section.data {
             Some(data) => Some(r.path(&format!("{field}.data"), data)),
+            None if service.is_container => None,
             None => {
                 service.data.filter(|_| section.unit.is_none()).map(|data| data + &subdirectory)
             }
@@ -48,6 +50,10 @@ pub(super) fn render(
             service.log_dir = r.path("logs.dir", dir);
         }
         service.log_dir += &subdirectory;
+        if service.is_container {
+            // Members may share a host.
+            service.log_dir += &format!("-{}", r.node.name);
+        }
         service.ports = section.ports.keys().map(|name| ports[name]).collect();
         let bin = options.build_of(name).map_or("", |build| &build.node_bin);
         let directories = [
@@ -64,7 +70,9 @@ pub(super) fn render(
     let mut files = Vec::new();
     for (mut service, (_, field, section)) in services.into_iter().zip(&sections) {
         r.define("data", data_value(&service));
-        r.define("log", service.log_dir.clone());
+        if !service.is_container {
+            r.define("log", service.log_dir.clone());
+        }
         if r.has_role(section.role.as_ref()) {
             r.use_build(options.build_of(&service.name));
             let exports = commands(&mut service, field, section, r);
@@ -108,7 +116,7 @@ fn data_value(service: &Service) -> Value {
     service.data.clone().map_or(Value::UNDEFINED, Value::from)
 }
 
-fn ports(file: &SystemFile, r: &mut Renderer<'_>) -> BTreeMap<String, ServicePort> {
+pub(super) fn ports(file: &SystemFile, r: &mut Renderer<'_>) -> BTreeMap<String, ServicePort> {
     let mut ports = BTreeMap::new();
     for (_, field, section) in file.services() {
         for (name, port) in &section.ports {
@@ -127,7 +135,7 @@ fn ports(file: &SystemFile, r: &mut Renderer<'_>) -> BTreeMap<String, ServicePor
 
 /// Returns a variable in a form that a shell can export. One with a name such as `node.name` travels inside
 /// another, from which the agent unpacks it for a program in an image.
-pub fn exportable(name: &str, value: &str) -> (String, String) {
+fn exportable(name: &str, value: &str) -> (String, String) {
     let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     if is_plain && name.starts_with(|c: char| !c.is_ascii_digit()) {
         return (name.to_owned(), value.to_owned());
@@ -230,7 +238,7 @@ fn commands(
                 "`unit` excludes start, bootstrap, rejoin, stop, stacks, user, env, files and image",
             );
         }
-    } else if section.start.is_none() && section.image.is_none() {
+    } else if section.start.is_none() && section.image.is_none() && !service.is_container {
         r.error(field, at, "needs `start`, `image`, or `unit` to attach to a systemd unit");
     }
     exports

@@ -1,7 +1,7 @@
 //! Rendering of the Jinja templates in a `system.toml` for one node.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -30,6 +30,8 @@ pub(super) struct Renderer<'a> {
     shell: Environment<'static>,
     /// The commands that precede every script.
     prelude: String,
+    /// Whether the nodes are members of a store in containers.
+    has_containers: bool,
     /// Whether a template has called `power_switch`.
     uses_power_switch: Arc<AtomicBool>,
 }
@@ -64,6 +66,7 @@ impl<'a> Renderer<'a> {
             node,
             nodes,
             uses_power_switch,
+            has_containers: file.containers.is_some(),
             errors: BTreeSet::new(),
             commands: Vec::new(),
             variables: BTreeMap::from([
@@ -83,6 +86,9 @@ impl<'a> Renderer<'a> {
             text,
             prelude: String::new(),
         };
+        if renderer.has_containers {
+            renderer.undefine("power_switch");
+        }
         renderer.use_build(options.store.as_ref());
         let mut roles = BTreeMap::new();
         for (name, condition) in &file.roles {
@@ -115,6 +121,15 @@ impl<'a> Renderer<'a> {
 
     pub(super) fn define(&mut self, name: &'static str, value: impl Into<Value>) {
         self.variables.insert(name, value.into());
+    }
+
+    /// Makes the variables `node` and `nodes` stand for `nodes`, which differ from the cluster's only in their addresses.
+    pub(super) fn define_nodes(&mut self, nodes: &[Node]) {
+        let all = Vec::from_iter(nodes.iter().enumerate().map(node_value));
+        if let Some(own) = nodes.iter().position(|node| node.name == self.node.name) {
+            self.define("node", all[own].clone());
+        }
+        self.define("nodes", all);
     }
 
     pub(super) fn undefine(&mut self, name: &str) {
@@ -202,7 +217,28 @@ impl<'a> Renderer<'a> {
     /// Renders shell code, in which values are data.
     pub(super) fn shell(&mut self, field: &str, template: &Template) -> String {
         let result = self.render(&self.shell, template).and_then(|text| bind_values(&text));
+        let result = result.and_then(|script| self.without_relays(script));
         self.check(field, template, result).unwrap_or_default()
+    }
+
+    /// Fails if a script has the address of another member. That is a loopback address of the controller, which
+    /// in a container would lead to the container itself. The member's own becomes 127.0.0.1.
+    fn without_relays(&self, script: String) -> Result<String, String> {
+        if !self.has_containers {
+            return Ok(script);
+        }
+        let own = self.variables.contains_key("node").then_some(self.node.addr);
+        let is_foreign = |addr: IpAddr| {
+            Some(addr) != own
+                && self.nodes.iter().any(|node| addr == node.addr || addr == node.client_addr())
+        };
+        let words = script.split(|c: char| !c.is_ascii_digit() && c != '.');
+        if words.filter_map(|word| word.parse().ok()).any(is_foreign) {
+            return Err("with [containers], the addresses of other members and of the Service \
+                        work only in [client]; use their host names in a command"
+                .into());
+        }
+        Ok(script.replace(&self.node.addr.to_string(), "127.0.0.1"))
     }
 
     /// Renders a shell command that finds the programs of the selected store build first.
@@ -240,6 +276,9 @@ impl<'a> Renderer<'a> {
         let is_needed = |name: &str| source.contains(&format!(".{name}"));
         let (name, _, what) =
             settings.into_iter().find(|(name, is_unset, _)| *is_unset && is_needed(name))?;
+        if self.has_containers {
+            return Some(format!("a member of [containers] has no `{name}`"));
+        }
         Some(format!("needs {what}: set `{name}` in cluster.toml"))
     }
 

@@ -4,7 +4,7 @@ pub(super) mod cache;
 pub(super) mod image;
 
 use std::io::{BufRead, BufReader};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use deposed_agent::store_build::{BUILDS_DIR, FindBuild, InstallBuild, checksum};
@@ -59,6 +59,25 @@ pub fn fetch_store(
     cache::touch(dir.as_ref(), cache::BUILD_STAMP);
     let build = inspect(Path::new(dir), &builds.program, |_| node_dir)?;
     Ok(StoreBuild { version: Some(version.into()), origin: origin.into(), ..build })
+}
+
+/// Fetches a package from conda-forge into the same cache as [`fetch_store`], and returns its directory.
+///
+/// # Errors
+/// [`LoadError::Unavailable`] if micromamba is missing, or cannot get this version.
+pub fn fetch_conda_package(
+    name: &str,
+    version: &str,
+    notice: &mut dyn FnMut(&str),
+) -> Result<PathBuf, LoadError> {
+    let node_dir = format!("{BUILDS_DIR}/{name}-{version}");
+    let output =
+        run_fetch(&[&node_dir, version, name, name, "", ""], notice).map_err(|reason| {
+            LoadError::Unavailable(format!("{name} {version} is not available: {reason}"))
+        })?;
+    let dir = PathBuf::from(output.lines().next().unwrap_or_default());
+    cache::touch(&dir, cache::BUILD_STAMP);
+    Ok(dir)
 }
 
 /// Returns the version that `[builds]` names for a run that selects no build.

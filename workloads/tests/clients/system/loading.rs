@@ -107,8 +107,9 @@ fn bundled_systems_load_and_support_their_default_workload() {
         // A cluster manager has to be root, and its resources inherit that.
         let needs_root = system.info().name == "pacemaker";
         for service in nodes.iter().flat_map(|node| system.services(node)).filter(|_| !needs_root) {
+            let is_attached = service.is_attached();
             let is_unprivileged = service.user.is_some_and(|user| user != "root");
-            assert!(is_unprivileged || service.unit.is_some(), "{} runs as root", service.name);
+            assert!(is_unprivileged || is_attached, "{} runs as root", service.name);
         }
     }
     assert!(

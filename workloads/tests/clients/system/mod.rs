@@ -1,6 +1,7 @@
 //! Tests of `system.toml` with services that are a few lines of shell. They need root.
 
 mod builds;
+mod containers;
 mod fixture;
 mod images;
 mod loading;

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_checkers::{READ_RANGE, REMOVE_ROW};
 use deposed_core::{Answer, Function};
+use deposed_history::disturbance::{ControlPlane, Links};
 use deposed_history::{Call, History, Outcome, Position, Server, ValueRef};
 
 use super::window::{FaultWindow, State};
+use crate::route::SERVICE;
 use crate::{Interval, split};
 
 /// The number of keys of a range that count as read. More would only add challenges.
@@ -32,10 +34,12 @@ pub(super) struct Access<'h> {
     pub(super) time: Interval,
     /// The node of its client.
     pub(super) node: &'h str,
+    /// The node at which it entered the store: that of its client or, through a Service, its `server`.
+    pub(super) entered_at: &'h str,
     /// The node that its reply names, or else the one that was asked.
     pub(super) server: &'h str,
     /// The node that it was probably sent to: the one that the last reply to its node's clients named,
-    /// or else that node itself.
+    /// or else that node itself. A Service chooses anew for each session, and may have chosen any.
     asked: &'h str,
     /// A number that stands for its key within its workload.
     pub(super) key: usize,
@@ -65,16 +69,24 @@ pub(super) fn decode(history: &History) -> Vec<Access<'_>> {
     let mut accesses = Vec::new();
     let mut keys = BTreeMap::new();
     let mut last_servers = BTreeMap::new();
+    let has_service = history.header().service.is_some();
+    let mut sessions = BTreeMap::new();
     for call in history.calls() {
         let op = history.op(call.invocation());
         let function = Function::of(history, call);
         let node = op.node().unwrap_or_default();
         let server = call.completion().and_then(|end| Server::of(history.op(end)));
+        let named = server.map(|server| server.node);
+        // After an error, a client may have connected again.
+        let session = named.or(sessions.remove(&op.process())).filter(|_| has_service);
+        if Answer::of(history, call) != Answer::Unserved {
+            sessions.extend(session.map(|node| (op.process(), node)));
+        }
         let mut add = |key: Option<ValueRef<'_>>, role| {
             let next = keys.len();
             let last_server = last_servers.entry((op.workload(), node, role == Role::Reads));
             let last_server = last_server.or_insert(node);
-            let asked = *last_server;
+            let asked = if has_service { session.unwrap_or(SERVICE) } else { *last_server };
             *last_server = server.map_or(asked, |server| server.node);
             accesses.push(Access {
                 call: *call,
@@ -83,6 +95,7 @@ pub(super) fn decode(history: &History) -> Vec<Access<'_>> {
                 answer: Answer::of(history, call),
                 time: Interval::of_operation(history, call),
                 node,
+                entered_at: if has_service { asked } else { node },
                 server: server.map_or(asked, |server| server.node),
                 asked,
                 key: *keys.entry((op.workload(), key.map(ValueRef::to_value))).or_insert(next),
@@ -205,6 +218,22 @@ impl<'a> Accesses<'a> {
                 access.succeeded() && time.to >= back || is_refused && time.from >= back
             }
         };
-        counts && (window.hits(access.asked) || window.hits(access.server))
+        let is_aimed = window.hits(access.asked) || window.hits(access.server);
+        counts && (is_aimed || self.is_only_way(access, window))
+    }
+
+    /// Returns whether a request went through a Service, and would have reached a leader that a fault hit if any could.
+    pub(super) fn is_only_way(&self, access: &Access<'_>, window: &FaultWindow<'_>) -> bool {
+        let Some(fault) = window.fault else { return false };
+        let effect = fault.disturbance_on(access.node);
+        // A host that is cut off does not learn that the Service has moved, and reaches no other host.
+        let is_confined = effect.control_plane == ControlPlane::HostCutOff
+            && effect.links == Links::CutOff
+            && access.server == SERVICE;
+        // No session outlasts a restart, so the Service decides where each request goes.
+        let has_lost_sessions = window.state == State::Stopped;
+        self.history.header().service.is_some()
+            && window.hit_leader
+            && (is_confined || has_lost_sessions)
     }
 }

@@ -10,6 +10,7 @@ use deposed_history::{Disturbance, History, Outcome, Position, ValueRef};
 
 use super::accesses::{Access, Accesses, Role};
 use super::window::{Challenged, FaultWindow, SPARED_LEADER, State, require};
+use crate::route::SERVICE;
 use crate::{Interval, split};
 
 /// Tells which writes a later read could have missed.
@@ -66,7 +67,8 @@ impl<'a> ReadBack<'a> {
         let is_interrupted = |write: &&Access<'_>| match window.family {
             // The writes of the other nodes' clients went on as usual.
             FaultFamily::Clients => {
-                write.call.outcome() == Outcome::Info && window.hits(write.node)
+                write.call.outcome() == Outcome::Info
+                    && (write.entered_at == SERVICE || window.hits(write.entered_at))
             }
             _ => write.call.outcome() != Outcome::Fail,
         };
@@ -86,7 +88,8 @@ impl<'a> ReadBack<'a> {
         let mut replaced = Position::NEVER;
         for later in &own[own.partition_point(|access| !access.follows(write))..] {
             // A node that is out of the cluster still has what the others may have lost.
-            let from = if window.hits(later.node) { window.back() } else { window.during.from };
+            let may_be_hit = later.entered_at == SERVICE || window.hits(later.entered_at);
+            let from = if may_be_hit { window.back() } else { window.during.from };
             match later.role {
                 _ if later.call.invocation() > replaced => return false,
                 Role::Reads if later.time.from >= from.max(not_before) => return true,
@@ -131,7 +134,7 @@ pub(super) const NO_CHANGE: &str = "no write was acknowledged meanwhile";
 pub(super) fn integrity(accesses: &Accesses<'_>, window: &FaultWindow<'_>) -> Challenged {
     let mut later = accesses.pending_in(Interval { from: window.back(), to: u64::MAX });
     let is_answered =
-        |read: &Access<'_>| read.is_read() && read.succeeded() && window.hits(read.node);
+        |read: &Access<'_>| read.is_read() && read.succeeded() && window.hits(read.entered_at);
     require(later.any(is_answered), "no node that was hit answered a read")
 }
 
@@ -161,7 +164,11 @@ pub(super) fn subscriptions<'a>(accesses: &Accesses<'a>, threads: usize) -> Vec<
         }
         let Some(answer) = poll.call.acknowledgement() else { continue };
         let (reached, index) = open.entry(thread).or_insert_with(|| {
-            all.push(Subscription { node: poll.node, opened: poll.time.to, last_delivery: None });
+            all.push(Subscription {
+                node: poll.entered_at,
+                opened: poll.time.to,
+                last_delivery: None,
+            });
             (after, all.len() - 1)
         });
         let events = field(answer, "events").and_then(ValueRef::as_list);

@@ -119,8 +119,10 @@ pub(super) fn one_leader(
     let asks_old_leader = |write: &Access<'_>| {
         let mut changes = failovers.iter().map(|failover| &failover.change);
         !write.is_read()
-            && changes
-                .any(|change| write.node == change.from.node && write.time.from >= change.earliest)
+            && changes.any(|change| {
+                (write.entered_at == change.from.node || accesses.is_only_way(write, window))
+                    && write.time.from >= change.earliest
+            })
             && accesses.reached(write, window)
     };
     let is_asked = accesses.pending_in(window.and_after()).any(asks_old_leader);

@@ -82,6 +82,10 @@ fn client_leaves_its_node(
 ) -> bool {
     let history = assessment.run.history;
     let names_no_server = |call: &Call| Server::of(history.op(call.last_event())).is_none();
+    // A Service may lead to any member.
+    if assessment.run.plan.system.service.is_some() {
+        return history.calls().iter().all(names_no_server);
+    }
     // A store that allows stale reads may well commit on a node that is alone.
     let needs_peers = assessment.run.plan.system.guarantees.linearizable_reads;
     if needs_peers && assessment.isolated_writes().iter().any(|(_, call)| names_no_server(call)) {

@@ -12,6 +12,7 @@ use super::checkpoint::recovery_from;
 use super::window::{Challenged, FaultWindow, SPARED_LEADER, State, require};
 use crate::assessment::NOT_PROMISED;
 use crate::checks::{compared_digests, compared_reads};
+use crate::route::SERVICE;
 use crate::{Assessment, Gap, Interval, Symptom};
 
 /// A store can crash on a fault, or serve what it has damaged, only if it works on afterwards.
@@ -102,8 +103,10 @@ pub(super) fn progress(
     // A node that is being restarted may take part before it is known to be ready.
     let to = fault.heal.map_or(window.during.to, |heal| heal.time);
     let mut writes = accesses.acknowledged_in(Interval { to, ..window.during });
+    // A node that is only cut off may be the one behind the Service.
+    let is_peer = |node| !window.hits(node) && (node != SERVICE || window.state != State::CutOff);
     let is_served =
-        writes.any(|write| write.time.from >= window.during.from && !window.hits(write.server));
+        writes.any(|write| write.time.from >= window.during.from && is_peer(write.server));
     require(is_served, "the other nodes served no write while it lasted")
 }
 

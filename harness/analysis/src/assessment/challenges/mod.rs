@@ -243,6 +243,12 @@ impl<'a> Scene<'a> {
         }
         require(decided <= until, "the guarantee was no longer promised")?;
         require(elections_in(fault) != Some(0), "no election was seen in it")?;
+        // A pause endangers safety by what the node does when it resumes.
+        let is_liveness = matches!(guarantee, Guarantee::Recovery | Guarantee::Progress);
+        require(
+            is_liveness || !window.ended_in_kill,
+            "the node was killed before it could resume",
+        )?;
         // The checker of leases does not know which node keeps their time.
         require(guarantee != Guarantee::LeaseExpiry || !window.spared_leader, SPARED_LEADER)?;
 

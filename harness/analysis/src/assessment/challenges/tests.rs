@@ -14,11 +14,11 @@ use deposed_history::disturbance::{Clock, Disk, Links, Processes};
 use deposed_history::fencing::LogEvent;
 use deposed_history::{
     Disturbance, Effect, Evidence, FaultAction, FaultEvent, Header, History, Leader, Leadership,
-    Op, OpType, Process, ReplicaState, StateQuery, Value,
+    Op, OpType, Process, ReplicaState, Server, StateQuery, Value,
 };
 use serde_json::json;
 
-use crate::script::NO_CRASHES;
+use crate::script::{NO_CRASHES, through_service};
 use crate::{Assessment, Check, GuaranteeStatus, Run, RunRecord, SECOND};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
@@ -32,6 +32,7 @@ const NODES: [&str; 3] = ["n1", "n2", "n3"];
 /// `write:2` is an operation of n2's client on the key `k`, and
 /// `write:2:x` one on `x`. A final `!` makes it fail, `?` time out, and `(` wait until `):`. A
 /// `watch:2:5-7` asks for the events after 5, and gets those up to 7. A lease lasts 2 s.
+/// `served-by:1` names the server of the last operation. The clients of such a script go through a Service.
 fn history(script: &str) -> History {
     let mut ops = Vec::new();
     let mut now = 0;
@@ -56,6 +57,11 @@ fn history(script: &str) -> History {
         let events: Vec<Op> = match parts[0] {
             "wait" => {
                 now += parts[1].parse::<u64>().unwrap() * SECOND;
+                continue;
+            }
+            "served-by" => {
+                let reply: &mut Op = ops.last_mut().unwrap();
+                reply.server = Server { node: &nodes[0], epoch: None, leader: true }.to_value();
                 continue;
             }
             "lead" => {
@@ -201,6 +207,7 @@ fn assess(guarantee: Guarantee, script: &str, analysis: Analysis) -> (Verdict, G
     let calm = "write:1:x write:2:x write:3:x read:1:x read:2:x read:3:x";
     let history =
         &history(&format!("lead:1 {calm} wait:9 begin: {script} end: wait:9 final: {calm}"));
+    let history = if script.contains("served-by") { &through_service(history) } else { history };
     let record = &RunRecord::default();
     let checks = &[Check { analysis, elapsed_ms: 0 }];
     let assessment =
@@ -470,4 +477,20 @@ fn an_undecided_check_in_a_mix_concerns_the_guarantees_of_its_own_workload() {
     let mut table = crate::assessment::guarantees::table(&assessment);
     table.retain(|row| matches!(&row.status, GuaranteeStatus::NotTested { reason, .. } if reason.contains("in doubt")));
     assert_eq!(Vec::from_iter(table.iter().map(|row| row.guarantee)), [Durability]);
+}
+
+#[test]
+fn through_a_service_a_read_reaches_the_server_of_its_session() {
+    assert_challenges(
+        LinearizableReads,
+        &[
+            ("read:3 served-by:1 partition:1 write:2 served-by:2 read:3! heal:", "partition"),
+            ("partition:1 write:2 served-by:2 read:1! heal:", "no read of a changed key"),
+            (
+                "partition:1 write:2 served-by:2 read:1 served-by:2 heal:",
+                "no read of a changed key",
+            ),
+            ("crash:1 write:2 served-by:2 heal: read:3", "crash"),
+        ],
+    );
 }

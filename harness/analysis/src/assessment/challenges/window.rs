@@ -30,7 +30,7 @@ pub(super) const fn require(holds: bool, missing: &'static str) -> Challenged {
 pub(super) enum State {
     /// They stay in the cluster, with a wrong clock or a failing disk, for example.
     Serving,
-    /// They run and clients reach them, but their peers do not.
+    /// They run and clients reach them, but their peers do not, or they do not reach the API server.
     CutOff,
     /// They stand still, and then go on with the requests that have waited.
     Paused,
@@ -50,6 +50,10 @@ pub(super) struct FaultWindow<'a> {
     hit: Vec<&'a str>,
     /// Whether it hit most of the nodes.
     pub(super) hit_majority: bool,
+    /// Whether it hit a node that is known to have led.
+    pub(super) hit_leader: bool,
+    /// Whether it is a pause from which a node never resumed, because the orchestrator killed it.
+    pub(super) ended_in_kill: bool,
     /// Whether it left the leader in office and a majority with it, so that little was at stake.
     pub(super) spared_leader: bool,
     /// Whether it put what its nodes have stored at risk, without damaging it on purpose.
@@ -72,6 +76,8 @@ impl<'a> FaultWindow<'a> {
         state: State::Serving,
         hit: Vec::new(),
         hit_majority: true,
+        hit_leader: false,
+        ended_in_kill: false,
         spared_leader: false,
         strikes_storage: false,
         disk_decides_from: Ok(0),
@@ -90,10 +96,21 @@ impl<'a> FaultWindow<'a> {
         // A store on a failing disk may end too, but it need not.
         let stops = fault
             .has(|disturbance| disturbance.restarts_store() && disturbance.disk != Disk::Failing);
-        let state = match (stops, family) {
+        let ends_pause = |outage: &Injection| {
+            outage.is_by_orchestrator()
+                && Interval::of_fault(fault).distance(outage.begin.time) == 0
+                && outage.nodes.iter().any(|node| fault.absent_nodes().contains(&node.as_str()))
+        };
+        let ended_in_kill =
+            matches!(family, Pause | Suspend) && assessment.faults.iter().any(ends_pause);
+        let state = match (stops || ended_in_kill, family) {
             (_, Storm) => State::InStorm,
             (true, _) => State::Stopped,
             (_, Partition) => State::CutOff,
+            // A leader that keeps its lease there is deposed as by a partition.
+            (_, FaultFamily::ControlPlane) if fault.nodes.len() < plan.cluster.nodes.len() => {
+                State::CutOff
+            }
             (_, Pause | Suspend) if !fault.absent_nodes().is_empty() => State::Paused,
             _ => State::Serving,
         };
@@ -110,6 +127,10 @@ impl<'a> FaultWindow<'a> {
             }
             State::Serving | State::Stopped => healed,
         };
+        // The member's next container is not under the fault.
+        let replaced = replacement_time(assessment, fault)
+            .filter(|_| matches!(state, State::CutOff | State::Paused));
+        let to = replaced.map_or(to, |time| to.min(time.max(from)));
         let before = Interval { from: begin.saturating_sub(JUST_BEFORE), to: from };
         let failover_time = plan.system.failover_time.unwrap_or_default().as_nanos() as u64;
 
@@ -135,6 +156,8 @@ impl<'a> FaultWindow<'a> {
             state,
             hit,
             hit_majority,
+            hit_leader,
+            ended_in_kill,
             spared_leader: !(terms.is_empty() || hit_leader || hit_majority || is_general),
             strikes_storage: is_crash_point
                 || matches!(family, FaultFamily::Disk | FaultFamily::PowerLoss),
@@ -171,4 +194,17 @@ impl<'a> FaultWindow<'a> {
             _ => self.during.to,
         }
     }
+}
+
+/// Returns the first time after the beginning of a fault at which one of its nodes got another container.
+fn replacement_time(assessment: &Assessment<'_>, fault: &Injection) -> Option<u64> {
+    use deposed_history::orchestrator::Action;
+    let all = assessment.timeline.orchestrator.iter();
+    let placed = all.filter(|dated| {
+        matches!(&dated.action, Action::Placed { member, is_replacement: true, .. } if fault.nodes.contains(member))
+    });
+    placed
+        .filter(|dated| dated.to_ns >= fault.begin.time as i64)
+        .map(|dated| dated.from_ns.max(0) as u64)
+        .min()
 }

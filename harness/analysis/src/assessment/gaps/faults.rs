@@ -3,20 +3,32 @@
 use deposed_checkers::Guarantee;
 use deposed_core::FaultPlan;
 use deposed_core::scenario::Duty;
+use deposed_history::orchestrator::blind_from;
 use deposed_history::{Effect, Injection, UPGRADE_FAULT};
 
 use super::{Gap, too_little};
-use crate::{Assessment, GapCause};
+use crate::{Assessment, GapCause, SECOND};
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     let incomplete = unfinished_upgrade(assessment).into_iter().chain(too_short(assessment));
-    unhealed(assessment).into_iter().chain(incomplete).collect()
+    unhealed(assessment).into_iter().chain(incomplete).chain(blind_watch(assessment)).collect()
 }
 
 /// Reports the faults that may still be active.
 pub(super) fn unhealed(assessment: &Assessment<'_>) -> Vec<Gap> {
     let unhealed = assessment.faults.iter().filter(|injection| !injection.is_healed());
-    unhealed.map(not_healed).collect()
+    // The last checkpoint judges a member that the orchestrator has not brought back.
+    unhealed.filter(|injection| !injection.is_by_orchestrator()).map(not_healed).collect()
+}
+
+/// Reports that the orchestrator may have acted unseen.
+fn blind_watch(assessment: &Assessment<'_>) -> Option<Gap> {
+    let seconds = blind_from(&assessment.timeline.orchestrator)?.max(0) as u64 / SECOND;
+    let reason = format!(
+        "deposed could not watch the orchestrator from {seconds} s on, so it may have missed kills"
+    );
+    let gap = Gap::new(reason).advice("the run's log has the error of the watch");
+    Some(gap.caused_by(GapCause::Records))
 }
 
 /// Reports a fault that may still be active. Only the store can end a removal.

@@ -118,6 +118,9 @@ fn old_leader_untested(assessment: &Assessment<'_>) -> Option<Gap> {
             && !plan.system.guarantees.waives(guarantee)
     })?;
     let advice = match (plan.faults.duration, plan.faults.interval) {
+        _ if plan.system.service.is_some() && !assessment.timeline.names_primaries => {
+            "through a Service, that shows only if replies name their `node`"
+        }
         // The clients of a sharded store may have been busy with the logs of other shards.
         (None, None)
             if assessment.timeline.failovers.iter().any(|f| f.change.to.group.is_some()) =>

@@ -6,9 +6,10 @@ use deposed_checkers::Guarantee;
 use deposed_core::scenario::Duty;
 use deposed_core::{Answer, UNPARSED};
 use deposed_history::fencing::final_phase;
-use deposed_history::{Call, OpType, Outcome, PRECONDITION, leadership};
+use deposed_history::{Call, Injection, OpType, Outcome, PRECONDITION, leadership};
 
 use super::{Gap, lacked_processor, too_little};
+use crate::route::entrance;
 use crate::{Assessment, Ending, GapCause, Interval, Run, Symptom, is_write};
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
@@ -27,11 +28,15 @@ pub(super) fn unparsed_replies(
     let unparsed = |call: &Call| {
         let error = run.history.op(call.last_event()).error().as_str()?.strip_prefix(UNPARSED)?;
         let during = Interval::of_operation(run.history, call);
-        let node = run.history.op(call.invocation()).node();
+        let node = run.history.op(call.invocation()).addressee();
         let is_judged = during.to < waivers.judged_until(Guarantee::Integrity)
             && !run.record.follows_signal(during.to);
-        (is_judged && excuses.cause(Symptom::Kill, node, during).is_none())
-            .then_some((during.from, error))
+        let is_restarted = |fault: &Injection| {
+            fault.is_by_orchestrator() && Interval::of_fault(fault).overlaps(during)
+        };
+        let is_cut_short = excuses.cause(Symptom::Kill, node, during).is_some()
+            || assessment.faults.iter().any(is_restarted);
+        (is_judged && !is_cut_short).then_some((during.from, error))
     };
     let errors = Vec::from_iter(run.history.calls().iter().filter_map(unparsed));
     let Some((_, first)) = errors.first() else { return Vec::new() };
@@ -121,15 +126,16 @@ fn unserved_nodes(Run { plan, history, .. }: Run<'_>) -> Vec<Gap> {
     // Where only primaries serve, a replica that connects and refuses is working as designed.
     let led: BTreeSet<&str> =
         leadership.iter().flat_map(|poll| &poll.leaders).map(|leader| &*leader.node).collect();
-    let only_primaries_serve = !served.is_empty() && served.is_subset(&led);
+    let only_primaries_serve =
+        history.header().service.is_none() && !served.is_empty() && served.is_subset(&led);
     let nodes = plan.cluster.client_nodes.iter().map(String::as_str);
     nodes
         .filter(|node| !(served.contains(node) || only_primaries_serve && refused.contains(node)))
         .map(|node| match last_error.get(node) {
-            Some(error) => Gap::new(format!("{node} never served a client"))
+            Some(error) => Gap::new(format!("{} never served a client", entrance(history, node)))
                 .quoting(error)
                 .of(Guarantee::Recovery),
-            None => too_little(format!("{node} never received an operation"))
+            None => too_little(format!("{} never received an operation", entrance(history, node)))
                 .advice("raise --concurrency or --time"),
         })
         .collect()

@@ -9,6 +9,7 @@ use deposed_core::scenario::{
 
 use super::{Gap, lacked_processor};
 use crate::recovery::{Doubt, Failure, RecoveryResult, Subject};
+use crate::route::owed_by_entrance;
 use crate::{Assessment, GapCause, Interval, RunRecord, Status};
 
 impl Assessment<'_> {
@@ -103,6 +104,9 @@ fn unexplained(record: &RunRecord, result: &RecoveryResult, failure: &Failure) -
         Some(Doubt::WrongClock) => {
             gap.advice("if the store relies on its clocks, declare the guarantee `clock_error`")
         }
+        Some(Doubt::BackOff) => gap
+            .caused_by(GapCause::TooLittleTested)
+            .advice("the orchestrator was backing off from a restart; kill less often"),
         Some(Doubt::SlowReads) => {
             gap.advice("if a read only needs longer, have the client wait for its `patience_ms`")
         }
@@ -123,9 +127,10 @@ fn out_of_service(assessment: &Assessment<'_>) -> Option<Gap> {
     let gap = match (last, assessment.run.record.not_recovered.first_key_value()) {
         (Some(last), _) => {
             let shortfall = last.shortfalls.iter().find(|shortfall| shortfall.needs_repair())?;
-            Gap::new(format!("recovery was not shown: {} at the end", shortfall.duty))
+            let duty = owed_by_entrance(assessment.run.history, &shortfall.duty);
+            Gap::new(format!("recovery was not shown: {duty} at the end"))
                 .quoting(&shortfall.error)
-                .failing(shortfall.duty.clone())
+                .failing(duty)
                 .at(last.ended_ns)
         }
         (None, Some((node, error))) => {

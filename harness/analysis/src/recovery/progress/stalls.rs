@@ -6,6 +6,7 @@ use deposed_history::Call;
 
 use super::periods::Period;
 use super::{Doubt, Progress, Stall};
+use crate::route::entrance_of;
 use crate::service::IDLE_MIN;
 use crate::{Interval, SECOND, is_write};
 
@@ -106,15 +107,16 @@ impl<'a> Progress<'a> {
         let mut sentences = Vec::new();
         for (number, call) in (1..).zip(&witness) {
             let f = calls.history.op(call.invocation()).f();
-            let node = calls.node(call).unwrap_or("a node");
+            let node = entrance_of(calls.history, call.invocation());
             let did = format!("tried to {f} through {node}, and got “{}”", calls.error(call));
             sentences.push(introduction(calls.history, number, call.invocation(), &did));
         }
         let seconds = lasted_ns / SECOND;
         let count = attempts.len();
+        let way = if calls.history.header().service.is_some() { "from beside" } else { "through" };
         sentences.push(format!(
-            "From T1 on, {count} {noun}s through healthy nodes failed in {seconds} s, and no {noun} \
-             through any node was served."
+            "From T1 on, {count} {noun}s {way} healthy nodes failed in {seconds} s, and no {noun} \
+             {way} any node was served."
         ));
         let state = match Vec::from_iter(period.unhealthy.iter().copied()).join(" and ") {
             none if none.is_empty() => "with no fault active".to_owned(),

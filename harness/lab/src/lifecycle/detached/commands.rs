@@ -6,6 +6,7 @@ use std::process::Command;
 use super::{CLUSTER_VARIABLE, find};
 use crate::error::LabError;
 use crate::network::address::{node_name, node_v4};
+use crate::orchestrator::set_environment;
 use crate::packages::program;
 
 /// Replaces this process with `command`, in the lab's network and with [`CLUSTER_VARIABLE`] set.
@@ -19,6 +20,7 @@ pub fn exec(name: &str, command: &[String]) -> LabError {
         Ok(lab) => {
             let mut command = Command::new(program);
             command.args(arguments).env(CLUSTER_VARIABLE, lab.nodes_file());
+            set_environment(&mut command, &lab.environment);
             LabError::io(format!("run {program}"), command.exec())
         }
         Err(error) => error,

@@ -15,7 +15,7 @@ use crate::lifecycle::lab::Lab;
 use crate::process::Process;
 
 use crate::network::hub::Hub;
-use crate::packages::check_lab_requirements;
+use crate::packages::{self, lab_requirements};
 use crate::spec::LabSpec;
 
 /// The first argument that makes the program run as the daemon.
@@ -30,7 +30,7 @@ pub fn up(name: &str, spec: &LabSpec) -> Result<DetachedLab, LabError> {
     check_name(name)?;
     spec.check()?;
     require_root()?;
-    check_lab_requirements()?;
+    packages::check(&lab_requirements())?;
     let directory = Path::new(DIRECTORY).join(name);
     let lock = lock_labs()?;
     if directory.exists() {
@@ -73,7 +73,9 @@ fn launch(
     else {
         return Err(LabError::io("talk to the hub", io::Error::other("it ended at once")));
     };
-    DetachedLab { name: name.into(), nodes: spec.nodes, hub: process, sweeper: None }.save()?;
+    let environment = Vec::new();
+    DetachedLab { name: name.into(), nodes: spec.nodes, hub: process, sweeper: None, environment }
+        .save()?;
     drop(lock);
     let spec = LabSpec { directory: Some(directory.into()), ..spec.clone() };
     let line = serde_json::to_string(&spec).context("describe the lab")?;
@@ -133,6 +135,7 @@ fn serve() -> Result<(Lab, DetachedLab), LabError> {
     let hub = Hub::enter()?;
     let lab = Lab::up(&hub, &spec)?;
     state.sweeper.clone_from(&lab.sweeper);
+    state.environment.clone_from(&lab.environment);
     state.save()?;
     Ok((lab, state))
 }

@@ -42,6 +42,9 @@ pub struct DetachedLab {
     hub: Process,
     /// The process that outlives all nodes. `None` until they have booted.
     sweeper: Option<Process>,
+    /// The variables of [`crate::Lab::command`].
+    #[serde(default)]
+    environment: Vec<(String, String)>,
 }
 
 /// The condition of a detached lab.

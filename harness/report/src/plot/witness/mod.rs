@@ -115,7 +115,7 @@ fn draw_process(canvas: &mut Canvas, history: &History, member: &Member, bar: Re
     canvas.line("grid", (GUTTER, y), (axis.right, y));
     let invocation = history.op(member.op.invocation());
     if invocation.process().client_id().is_some()
-        && let Some(node) = invocation.node()
+        && let Some(node) = invocation.addressee()
     {
         let place = shorten("", &format!("client of {node}"), GUTTER - 8.0);
         canvas.label("soft", (4.0, y + 9.0), Anchor::Start, &place);

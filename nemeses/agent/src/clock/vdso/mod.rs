@@ -10,6 +10,7 @@
 //! blocking call return `EINTR`, as SIGSTOP does.
 
 pub(super) mod arch;
+mod descriptor;
 mod error;
 mod image;
 mod patch;

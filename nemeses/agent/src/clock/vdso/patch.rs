@@ -11,6 +11,7 @@ use std::path::Path;
 use libc::{MAP_ANONYMOUS, MAP_FIXED, MAP_PRIVATE, MAP_SHARED, PROT_EXEC, PROT_READ, PROT_WRITE};
 
 use super::arch::{self, CLOCK_PAGE_AT, OFFSETS_AT};
+use super::descriptor;
 use super::error::Error;
 use super::image::{Image, parse_range};
 use super::tracee::{Borrowed, Stopped, as_tracer};
@@ -110,12 +111,8 @@ pub(in crate::clock) fn patch(tid: Tid, page: &Path) -> Result<(), Error> {
     let page_at = |distance| code_at + distance..code_at + distance + PAGE;
     map(&mut thread, page_at(OFFSETS_AT), PROT_READ | PROT_WRITE, anonymous | MAP_FIXED, None)?;
 
-    // The path lies behind the offsets, of which there are twelve.
-    let path_at = code_at + OFFSETS_AT + 128;
-    thread.write(path_at, &[page.as_os_str().as_encoded_bytes(), &[0]].concat())?;
-    let flags = (libc::O_RDONLY | libc::O_CLOEXEC) as u64;
-    let file =
-        thread.system_call("openat", libc::SYS_openat, &[libc::AT_FDCWD as u64, path_at, flags])?;
+    // There is room behind the offsets, of which there are twelve.
+    let file = descriptor::open(&mut thread, page, code_at + OFFSETS_AT + 128)?;
     let mapped =
         map(&mut thread, page_at(CLOCK_PAGE_AT), PROT_READ, MAP_SHARED | MAP_FIXED, Some(file));
     thread.system_call("close", libc::SYS_close, &[file])?;

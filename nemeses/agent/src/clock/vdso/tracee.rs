@@ -160,7 +160,7 @@ impl Stopped {
     }
 }
 
-fn failed(pid: u32, attempted: &'static str) -> impl Fn(io::Error) -> Error {
+pub(super) fn failed(pid: u32, attempted: &'static str) -> impl Fn(io::Error) -> Error {
     move |source| Error::Trace { pid, attempted, source }
 }
 
@@ -175,8 +175,8 @@ impl Drop for Stopped {
 
 /// A thread that runs injected calls. Its registers and signal mask are restored on drop.
 pub(super) struct Borrowed {
-    pid: u32,
-    tid: Tid,
+    pub(super) pid: u32,
+    pub(super) tid: Tid,
     /// The address of a system call instruction in its process.
     instruction: u64,
     saved: Registers,

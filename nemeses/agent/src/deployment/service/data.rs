@@ -24,12 +24,25 @@ struct Ownership {
 }
 
 impl Service {
-    /// Returns the real path of the data directory, if faults may destroy its contents.
+    /// Like [`Self::owned_data`], but the path is the store's, and so may be one in its container.
+    pub(in crate::deployment) fn owned_store_data(&self) -> Result<PathBuf> {
+        match self.container().zip(self.data()) {
+            Some((container, data)) => self.data_in(&container, data),
+            None => self.owned_data(),
+        }
+    }
+
+    /// Returns the real path of the data directory on the host, if faults may destroy its contents.
     pub(in crate::deployment) fn owned_data(&self) -> Result<PathBuf> {
         let refuse = |reason: String| self.error("use the data of", reason);
         let missing = || refuse("it has no data directory: set `data` in system.toml".into());
         let data = self.data().ok_or_else(missing)?;
         let shown = data.display();
+        if self.spec.is_container {
+            return Err(refuse(format!(
+                "{shown} is in a container, and is left to its orchestrator"
+            )));
+        }
         let real = data.canonicalize();
         let Some(unit) = &self.spec.unit else {
             let record = Record::of(&self.id.deployment);

@@ -42,6 +42,9 @@ fn fingerprint(path: &Path, length: u64) -> Option<String> {
 
 impl Service {
     pub(super) fn note_preexisting_logs(&self) -> Result<()> {
+        if self.spec.is_container {
+            return Ok(());
+        }
         let describe = |path: String| {
             let length = fs::metadata(&path).ok().filter(fs::Metadata::is_file)?.len();
             Some(PreexistingLog {
@@ -57,8 +60,11 @@ impl Service {
         )
     }
 
-    /// Brings the log file up to date. Only that of a unit can be behind.
+    /// Brings the log file up to date. Only that of a unit or a container can be behind.
     pub(super) fn export_log(&self) -> Result<()> {
+        if let Some(container) = self.container() {
+            return super::container::log::export(self, &container);
+        }
         self.unit().map_or(Ok(()), |unit| unit.export_log())
     }
 

@@ -1,8 +1,10 @@
-//! One service: a command and all processes that descend from it, or an existing systemd unit.
+//! One service: a command and all processes that descend from it, an existing systemd unit, or a member's
+//! container.
 //!
-//! The two differ in how their processes are found and started ([`launch`], [`unit`](mod@unit)). All
-//! else is the same for both.
+//! They differ in how their processes are found and started ([`launch`], [`unit`](mod@unit), [`container`]). All
+//! else is the same for them.
 
+pub(super) mod container;
 pub(super) mod core_dumps;
 mod data;
 pub(super) mod launch;
@@ -14,7 +16,7 @@ mod stopping;
 pub(super) mod unit;
 
 use std::fs::{self, File};
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::PathBuf;
 
 pub use logs::{DumpStacks, ListPreexistingLogs, ReadLogTail};
@@ -27,6 +29,7 @@ use self::launch::Start;
 use super::id::{DeploymentId, ServiceId};
 use super::record::Record;
 use super::{data_disk, record};
+use crate::member::Container;
 use crate::session::Session;
 use crate::state_dir::own_program;
 use crate::sys::files;
@@ -38,6 +41,10 @@ use crate::{AgentError, Process, Request, Result};
 pub struct ServiceSpec {
     /// The systemd unit to attach to, instead of running the commands.
     pub unit: Option<String>,
+    /// Whether it is the container of a [member](crate::member). Its data directory and its further logs are
+    /// then paths in the container.
+    #[serde(default)]
+    pub is_container: bool,
     /// The user that runs the service and owns its directories. The default is root.
     pub user: Option<String>,
     /// The capabilities that this user keeps, named as for setpriv(1).
@@ -102,8 +109,13 @@ impl Request for RegisterService {
         let created =
             File::options().create(true).append(true).open(log).and_then(|log| log.sync_all());
         created.map_err(AgentError::at("create", log))?;
+        if service.is_attached() {
+            let protected = fs::set_permissions(log, fs::Permissions::from_mode(0o600));
+            protected.map_err(AgentError::at("protect", log))?;
+        }
         match service.unit() {
             Some(unit) => unit.prepare(),
+            None if service.spec.is_container => service.export_log(),
             None => service.hand_over().and_then(|_| service.save_seed()),
         }
     }
@@ -140,8 +152,13 @@ impl Service {
         Some(unit::Unit { name: self.spec.unit.as_ref()?, service: self })
     }
 
+    /// Returns the container that the service is. The host, which removes leftovers, knows of none.
+    fn container(&self) -> Option<Container> {
+        Container::current().filter(|_| self.spec.is_container)
+    }
+
     pub(crate) const fn is_attached(&self) -> bool {
-        self.spec.unit.is_some()
+        self.spec.unit.is_some() || self.spec.is_container
     }
 
     pub(crate) const fn data(&self) -> Option<&PathBuf> {
@@ -173,12 +190,18 @@ impl Service {
     }
 
     fn locate(&self) -> Result<members::Location> {
+        if let Some(container) = self.container() {
+            return Ok(members::Location { main: container.main(), ..Default::default() });
+        }
         self.unit().map_or_else(|| Ok(launch::locate(self)), |unit| unit.locate())
     }
 
     /// Lists the live processes. The main process comes first if it is alive.
     pub(crate) fn processes(&self) -> Result<Vec<Process>> {
-        Ok(self.locate()?.members())
+        match self.container() {
+            Some(container) => Ok(container::processes(&container)),
+            None => Ok(self.locate()?.members()),
+        }
     }
 
     pub(super) fn is_running(&self) -> Result<bool> {
@@ -200,6 +223,9 @@ impl Service {
     pub(super) fn start(&self) -> Result<()> {
         if let Some(unit) = self.unit() {
             return unit.start();
+        }
+        if self.spec.is_container {
+            return self.container().as_ref().map_or(Ok(()), container::start);
         }
         let _lock = self.lock()?;
         if self.has_main_failed() {
@@ -230,13 +256,20 @@ impl Service {
     }
 
     pub(super) fn suppress_restart(&self) -> Result<()> {
+        if let Some(container) = self.container() {
+            return container::hold::begin(&container);
+        }
         self.unit().map_or(Ok(()), |unit| unit.suppress_restart())
     }
 
-    /// Leaves the node as it was before the setup: a unit runs, and any other service is gone.
+    /// Leaves the node as it was before the setup: a unit or a container runs, and any other service is gone.
     pub(super) fn release(&self) -> Result<()> {
         if let Some(unit) = self.unit() {
             return unit.release();
+        }
+        if self.spec.is_container {
+            container::log::close(self);
+            return self.container().as_ref().map_or(Ok(()), container::hold::release);
         }
         self.shut_down()?;
         launch::await_parents(self);

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{ExitStatus, Service};
 use crate::command::{RunScript, ScriptEnd};
 use crate::deployment::id::ServiceId;
+use crate::member::Container;
 use crate::session::Session;
 use crate::sys::process::has_root;
 use crate::sys::sockets::{self, ServicePort};
@@ -53,6 +54,11 @@ pub enum ReadyState {
     NotYet(String),
     /// The service has died, and nothing will restart it. The status of its main process may be known.
     Exited(Option<ExitStatus>),
+    /// It is a container without a process, and its orchestrator decides when it gets one.
+    AwaitsOrchestrator {
+        /// A number that grows with each start of the container, if it is known.
+        starts: Option<u64>,
+    },
 }
 
 impl Request for AwaitReady {
@@ -64,7 +70,11 @@ impl Request for AwaitReady {
 
     fn execute(self, session: &Session, _: Vec<u8>) -> Result<ReadyState> {
         let Some(service) = Service::load(&self.service) else {
-            return Ok(ReadyState::Exited(None));
+            // A member that has moved is registered on its new host a moment later.
+            return Ok(match Container::current() {
+                Some(_) => ReadyState::AwaitsOrchestrator { starts: None },
+                None => ReadyState::Exited(None),
+            });
         };
         let deadline = Instant::now() + self.within;
         loop {
@@ -86,6 +96,9 @@ impl AwaitReady {
         let failure = self.check.failure(session);
         // A check can pass without the service, for example by reaching another node.
         let processes = service.processes()?;
+        if let Some(container) = service.container().filter(|_| processes.is_empty()) {
+            return Ok(super::container::absence(&container));
+        }
         let is_gone = processes.is_empty() && service.unit().is_none_or(|unit| unit.has_failed());
         if is_gone || service.has_main_failed() {
             return Ok(ReadyState::Exited(service.main_exit()));

@@ -83,7 +83,8 @@ pub(super) struct RecordedExit {
 pub struct ServiceStatus {
     /// The live processes of the service.
     pub processes: Vec<Process>,
-    /// For each port of a service with several processes, the oldest one that listens on it.
+    /// For each port of a service with several processes, the oldest one that listens on it. The main
+    /// process of a container is among them, since nothing on the node records its exit.
     pub servers: Vec<Process>,
     /// The name of the list of exits, which begins anew when it changes, as it does in a reboot.
     pub boot: String,
@@ -102,8 +103,12 @@ impl Service {
             status,
             age: uptime.map(|then| now.saturating_sub(then)),
         };
+        let mut servers = if processes.len() > 1 { self.servers(&processes) } else { Vec::new() };
+        if self.spec.is_container {
+            servers.extend(processes.first().filter(|main| !servers.contains(main)));
+        }
         Ok(ServiceStatus {
-            servers: if processes.len() > 1 { self.servers(&processes) } else { Vec::new() },
+            servers,
             processes,
             boot: files::read_json(&self.run_file("boot")).unwrap_or_default(),
             exits: recorded.into_iter().map(exit).collect(),

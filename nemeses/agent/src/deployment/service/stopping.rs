@@ -135,7 +135,12 @@ impl Service {
             command.stdin(Stdio::null()).stdout(self.log()?).stderr(self.log()?);
             Ok(())
         };
-        run_shell(session, script, limit, prepare).is_ok_and(|status| status == Some(0))
+        match run_shell(session, script, limit, prepare).ok().flatten().map(ExitStatus::from_shell)
+        {
+            // The end of a container takes the command with it.
+            Some(ExitStatus::Signal(9)) => self.spec.is_container,
+            status => status == Some(ExitStatus::Code(0)),
+        }
     }
 
     fn terminate(&self, session: &Session, grace: Duration) -> Result<Termination> {
@@ -167,6 +172,9 @@ impl Service {
             }
             sleep(POLL_INTERVAL);
         }
+        if self.spec.is_container {
+            return Ok(termination);
+        }
         // The exit is recorded a moment after the process has gone, and must precede the next start.
         let deadline = Instant::now() + RECORDING_TIME;
         while termination.status.is_none() && Instant::now() < deadline {
@@ -180,7 +188,10 @@ impl Service {
 
     /// Returns the number of the `STOPSIGNAL` of the service's image, unless that is the usual one.
     fn stop_signal(&self) -> Option<i32> {
-        let name = fs::read_to_string(self.spec.image.as_ref()?.join("stop-signal")).ok()?;
+        let name = match self.container() {
+            Some(container) => super::container::stop_signal(&container)?,
+            None => fs::read_to_string(self.spec.image.as_ref()?.join("stop-signal")).ok()?,
+        };
         if let Some(offset) = name.strip_prefix("RTMIN") {
             return Some(libc::SIGRTMIN() + offset.parse().unwrap_or(0));
         }

@@ -1,8 +1,7 @@
 //! Control of an existing systemd unit, which was active when the run began and is left active.
 
-use std::fs::{self, Permissions};
+use std::fs;
 use std::io::Write;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -134,10 +133,7 @@ impl Unit<'_> {
         let arguments = ["-q", "-u", self.name, "-n", "1", "--show-cursor"];
         let last = Tool::new("journalctl").args(arguments).run().unwrap_or_default();
         let cursor = split_cursor(&last).map(|(_, cursor)| cursor);
-        files::save(&self.service.record_file("cursor"), &cursor)?;
-        let log = &self.service.spec.log_file;
-        fs::set_permissions(log, Permissions::from_mode(0o600))
-            .map_err(AgentError::at("protect", log))
+        files::save(&self.service.record_file("cursor"), &cursor)
     }
 
     /// Appends the new part of the unit's journal to the log file, and records the exits in it.

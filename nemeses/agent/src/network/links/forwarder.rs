@@ -23,9 +23,16 @@ const PUBLISH_INTERVAL: Duration = Duration::from_millis(50);
 /// # Errors
 /// If the kernel's queue cannot be used.
 pub fn forward(state: &StateDir) -> Result<()> {
-    let table = Table::of(state);
+    state.act(|| forward_for(&Table::of(state)))
+}
+
+fn forward_for(table: &Table) -> Result<()> {
+    // A member has lost its network since the entry was made, and nobody would end this process.
+    if table.names().is_empty() {
+        return Ok(());
+    }
     table.forwarder().register()?;
-    let Err(error) = run(&table);
+    let Err(error) = run(table);
     let error = AgentError::new("forward the packets of a netfilter queue", error);
     table.publish_failure(&error);
     Err(error)

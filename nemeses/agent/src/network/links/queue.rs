@@ -101,7 +101,9 @@ impl Queue {
         const BIND: u8 = 1;
         const COPY_PACKET: u8 = 2;
         let netfilter = Netfilter::open()?;
-        setsockopt(&netfilter, sockopt::RcvBufForce, &BUFFER)?;
+        // The root of a user namespace cannot exceed the machine's limit.
+        setsockopt(&netfilter, sockopt::RcvBufForce, &BUFFER)
+            .or_else(|_| setsockopt(&netfilter, sockopt::RcvBuf, &BUFFER))?;
         let mut queue = Self { netfilter, verdicts: Vec::new(), buffer: vec![0; MESSAGE_MAX] };
         queue.configure(Attributes::default().bytes(COMMAND, &[BIND, 0, 0, 0]))?;
         let settings = Attributes::default()

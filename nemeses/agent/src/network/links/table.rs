@@ -11,6 +11,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::fault::LinkFault;
+use crate::member::entered_network;
 use crate::sys::files::{self, read_json, write_json};
 use crate::sys::pid_file::PidFile;
 use crate::sys::process::wait_until;
@@ -54,11 +55,14 @@ pub struct LinkStatus {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Table {
     state: StateDir,
+    /// The number of a member's network namespace. A restart may give it another, which needs its own forwarder.
+    #[serde(default)]
+    network: Option<u64>,
 }
 
 impl Table {
     pub(super) fn of(state: &StateDir) -> Self {
-        Self { state: state.clone() }
+        Self { state: state.clone(), network: entered_network() }
     }
 
     /// Adds an entry, and waits until the forwarder applies it. Starts one if there is none.
@@ -137,7 +141,8 @@ impl Table {
     }
 
     fn directory(&self) -> PathBuf {
-        self.state.volatile().join("links")
+        let name = self.network.map_or("links".into(), |network| format!("links-{network}"));
+        self.state.volatile().join(name)
     }
 
     fn file(&self, name: &str, extension: &str) -> PathBuf {
