@@ -670,10 +670,11 @@ fn only_a_store_in_containers_meets_the_faults_of_an_orchestrator() {
     assert!(faults_of(Purpose::Baseline).contains("partition"));
     for kind in registry.nemeses.kinds().iter().filter(|kind| kind.abilities.needs_orchestrator) {
         let name = &*kind.name;
-        assert!(
-            faults_of(Purpose::Baseline).contains(name) && faults_of(Purpose::Walk).contains(name),
-            "{name}"
-        );
+        let is_declined = test.plan.system.declined_faults.contains_key(name);
+        for purpose in [Purpose::Baseline, Purpose::Walk] {
+            let played = faults_of(purpose);
+            assert_eq!(played.contains(name), !is_declined, "{name} in {played:?}");
+        }
         assert!(!TOY_STORE.search().faults.contains(name));
         assert!(TOY_STORE.left_out.iter().all(|omission| !omission.what.contains(name)));
     }
