@@ -24,7 +24,7 @@ fn the_story_tells_who_moved_the_service() {
 fn a_member_that_fails_its_probe_in_a_pause_has_not_crashed() {
     let sandbox = Sandbox::new();
     let faults = "--workload register --faults pause:primaries --fault-duration 15s --time 40s";
-    sandbox.run(&format!("run {STORE} --set lease=true --set probe_failures=4 {faults}")).exits(2);
+    sandbox.run(&format!("run {STORE} --set lease=true --set probe_failures=4 {faults}")).exits(0);
     assert_reports(&sandbox, &["after a failed probe", "killed before it could resume"]);
 }
 
