@@ -65,7 +65,7 @@ impl Services {
                     opened.push((remote, id));
                 }
             }
-            let hides = Self([service].into()).hides_all_clients(cx).await;
+            let hides = Self([service].into()).hides_clients(cx).await;
             for (remote, id) in opened {
                 remote.ask(Disconnect(id)).await?;
             }
@@ -76,14 +76,17 @@ impl Services {
         Ok(None)
     }
 
-    /// Returns whether several members have connections, and no server sees the address of any.
-    async fn hides_all_clients(&self, cx: &FaultContext) -> Result<bool> {
+    /// Returns whether no server sees the address of several members that have connections. One may be its own server.
+    async fn hides_clients(&self, cx: &FaultContext) -> Result<bool> {
         let clients = self.connections(cx, &Traffic::default()).await?;
         // The server's port may be any, such as a sidecar's, so its end is found by the client's.
         let ports = clients.iter().map(|one| ServicePort::Tcp(one.end.local.port())).collect();
         let connections = self.connections(cx, &Traffic(ports)).await?;
-        let members = BTreeSet::from_iter(connections.iter().map(|one| &one.client));
-        Ok(members.len() > 1 && connections.iter().all(|one| one.server.is_none()))
+        let mut hidden = BTreeSet::from_iter(connections.iter().map(|one| &one.client));
+        for seen in connections.iter().filter(|one| one.server.is_some()) {
+            hidden.remove(&seen.client);
+        }
+        Ok(hidden.len() > 1)
     }
 
     /// Lists the members' connections to them.
