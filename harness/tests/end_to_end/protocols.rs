@@ -55,7 +55,7 @@ exec postgres -D db -h '*' -k '' -c ssl=on -c ssl_cert_file=../tls.pem -c ssl_ke
 }
 
 #[test]
-fn mysql_with_a_statement_in_another_dialect() {
+fn mysql_without_autocommit_and_with_a_statement_in_another_dialect() {
     let description = r#"
 install.packages = ["mariadb-server"]
 [client]
@@ -65,7 +65,8 @@ database = "shop"
 user = "ann"
 password = "sesame"
 ca_file = "cert.pem"
-on_connect = "SET sql_mode = 'PIPES_AS_CONCAT'"
+on_connect = "SET sql_mode = 'PIPES_AS_CONCAT'; SET autocommit = 0"
+short_locks = "true"
 concat = "{table}.v || {suffix}"
 [service]
 user = "mysql"

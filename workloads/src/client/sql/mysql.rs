@@ -57,6 +57,7 @@ impl Protocol for MySql {
     const IDENTITY: &'static str = "SELECT @@hostname";
     /// It also ends an idle session, but only after that has expired.
     const IDLE_LIMIT: &'static str = "SET SESSION wait_timeout = 4";
+    const AUTOCOMMIT: Option<&'static str> = Some("SET autocommit = 1");
 
     async fn connect(&self, addr: SocketAddr) -> Result<Box<dyn Wire>, SqlError> {
         let tls = self.tls.as_ref().map(|tls| {

@@ -45,6 +45,8 @@ pub(super) trait Protocol: Send + Sync + 'static {
     const IDENTITY: &'static str;
     /// The statement after which the server soon ends a transaction whose client is silent.
     const IDLE_LIMIT: &'static str;
+    /// The statement that turns autocommit on, if a server can have it off.
+    const AUTOCOMMIT: Option<&'static str> = None;
 
     async fn connect(&self, addr: SocketAddr) -> Result<Box<dyn Wire>, SqlError>;
 }
@@ -73,6 +75,8 @@ pub(super) struct Session {
     /// The server's answer to `primary_query`, if the description has one.
     role: Option<Role>,
     expires: Option<Instant>,
+    /// Whether a statement outside a transaction is known to commit.
+    pub(super) has_autocommit: bool,
 }
 
 /// A server's role when a session began. It holds for the session, since a demotion closes connections.
@@ -159,6 +163,7 @@ impl<P: Protocol> Servers<P> {
             certain_errors: Arc::clone(&self.certain_errors),
             role: None,
             expires: (addr != self.own).then(|| Instant::now() + REMOTE_LIFETIME),
+            has_autocommit: P::AUTOCOMMIT.is_none(),
         };
         for statement in statements(&self.on_connect) {
             session.execute(statement).await?;
@@ -256,6 +261,10 @@ impl<P: Protocol> Driver for Servers<P> {
             Destination::Primary | Destination::OwnNode => self.connect(self.own).await?,
             Destination::Replica => self.find_standby().await?,
         };
+        // Otherwise a single write would never commit, and single reads would share one snapshot.
+        if let Some(statement) = P::AUTOCOMMIT {
+            session.has_autocommit = session.execute(statement).await.is_ok();
+        }
         // Only a session with another node can be cut off.
         if self.tables.needs_short_locks && session.expires.is_some() {
             // Not every server of the protocol knows the setting.

@@ -8,7 +8,7 @@
 //! each of the two in turn, and a range through `sk`.
 //!
 //! Every write runs in an explicit transaction, so only the outcome of `COMMIT` can be unknown. For a store
-//! without transactions, the statement `begin` is empty.
+//! without transactions, the statement `begin` is empty. With `short_locks`, a write of one statement needs none.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -129,6 +129,8 @@ impl Connection for TableConnection {
         attempt: &mut Attempt,
     ) -> Result<Value, ClientError> {
         let Self { tables, session, used_index } = self;
+        let uses_autocommit =
+            tables.needs_short_locks && tables.has_usual_writes && session.has_autocommit;
         let mut sql = Statements { tables, session, attempt, used_index, is_in_transaction: false };
         match ClientOperation::parse(op)? {
             read if read.is_single_read() => sql.apply(op).await,
@@ -142,7 +144,11 @@ impl Connection for TableConnection {
             ClientOperation::Write { .. }
             | ClientOperation::WriteText { .. }
             | ClientOperation::Append { .. }
-                if tables.needs_short_locks && tables.has_usual_writes =>
+            | ClientOperation::Delete { .. }
+            | ClientOperation::SetAdd(_)
+            | ClientOperation::Enqueue(_)
+            | ClientOperation::Ack(_)
+                if uses_autocommit =>
             {
                 sql.apply(op).await
             }
