@@ -102,7 +102,7 @@ fn waits(report: &Report<'_>) -> Block {
         ("Starts after a fault", Vec::from_iter(restarts.filter_map(restart_ns))),
         ("Checkpoints, with catching up", attempts.map(|attempt| attempt.took_ns).collect()),
         (
-            "Reading everything back",
+            "Reading everything back, with the wait for any missing data",
             read_backs.iter().map(|record| record.attempt.took_ns).collect(),
         ),
     ];

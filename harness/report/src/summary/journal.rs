@@ -96,8 +96,11 @@ impl Report<'_> {
             add(poll.time as i64, true, JournalSource::Leader, text);
         }
         for death in &self.run.record.deaths {
-            let status = death.status.map_or(String::new(), |status| format!(" with {status}"));
-            let text = format!("{} on {} ended{status}", death.service, death.node);
+            let text = match death.status {
+                Some(status) => format!("{} on {} ended with {status}", death.service, death.node),
+                // The main process may live on, as a supervisor does.
+                None => format!("a process of {} on {} ended", death.service, death.node),
+            };
             add(death.at.to_ns, true, JournalSource::Death, text);
         }
         for (time, text) in self.witness_events() {

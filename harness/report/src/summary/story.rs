@@ -5,7 +5,7 @@
 
 use deposed_analysis::{FailoverCost, Interval, Milestone, NEARBY, SECOND, Term};
 use deposed_core::Span;
-use deposed_core::scenario::Repair;
+use deposed_core::scenario::{ReadBackRecord, Repair};
 use deposed_history::disturbance::{ControlPlane, Links};
 use deposed_history::orchestrator::Action;
 use deposed_history::{Effect, Injection, leadership};
@@ -16,6 +16,8 @@ use crate::text::{self, counted, duration, fault};
 
 /// The time by which a poll can lag behind the log line of the same step, or precede it.
 const LOG_DISTANCE: u64 = 5 * SECOND;
+/// The time into a read-back from which the story explains why a loss is proven so late.
+const LATE_PROOF: u64 = 5 * SECOND;
 const QUOTE_CHARS_MAX: usize = 160;
 /// The number of repairs that get a sentence each.
 const REPAIRS_MAX: usize = 3;
@@ -213,6 +215,10 @@ impl Report<'_> {
                 Action::Started { member, .. } if self.is_own_restart(member, time) => &mut others,
                 _ => continue,
             };
+            // The last move is always told, or the story could leave the Service without a member.
+            if matches!(dated.action, Action::Routed { .. }) {
+                lines.truncate(ACTIONS_MAX - 1);
+            }
             if lines.len() < ACTIONS_MAX {
                 lines.push(StoryLine::new(time, text::orchestrator::describe(dated) + "."));
             }
@@ -440,10 +446,7 @@ impl Report<'_> {
                 })
             };
             let time = finding.spans.iter().filter(is_own).map(|span| span.to).min()?;
-            return Some(StoryLine::new(
-                time,
-                "A read proves that acknowledged data has vanished.",
-            ));
+            return Some(self.proof_of_loss(time));
         }
         let summary = text::sentence(&text::cut(&finding.examples.first()?.summary, 200));
         let crash = self.run.crashes.found.iter().find(|crash| crash.kind == *finding.kind);
@@ -452,6 +455,20 @@ impl Report<'_> {
             None => finding.spans.first()?.to,
         };
         Some(StoryLine::new(time, summary))
+    }
+
+    /// Tells of the read that proves a loss. It may be the last of many that have missed the data.
+    fn proof_of_loss(&self, time: u64) -> StoryLine {
+        let mut text = String::from("A read proves that acknowledged data has vanished.");
+        for ReadBackRecord { began, ended, .. } in ReadBackRecord::all(self.run.history) {
+            if (began.time + LATE_PROOF..=ended.time).contains(&time) {
+                text += &format!(
+                    " The read-back began {} earlier, and gives missing data time to reappear.",
+                    duration(time - began.time)
+                );
+            }
+        }
+        StoryLine::new(time, text)
     }
 
     fn quote_near(&self, milestone: Milestone, node: &str, time: u64) -> Option<Quote> {

@@ -41,7 +41,7 @@ fn action(action: &Action) -> String {
         }
         Action::BackingOff { member } => format!("{member} waits to be started again"),
         Action::Wiped { member } => {
-            format!("{member} has no persistent volume, so its data ends with its pod")
+            format!("{member} has no persistent volume, so its data ends with its pod or container")
         }
         Action::Deleted { member } => format!("{member} is removed"),
         Action::Labelled { member, label, value, by } => match (value, by) {
@@ -52,7 +52,11 @@ fn action(action: &Action) -> String {
         Action::Routed { service, members, by } => match (&members[..], by) {
             ([], Some(by)) => format!("{by} leaves the Service {service} without a member"),
             ([], None) => format!("The Service {service} now leads to no member"),
-            (_, Some(by)) => format!("{by} points the Service {service} at {}", list(members)),
+            ([only], Some(by)) => format!("{by} points the Service {service} at {only}"),
+            // It may have added one of them, beside an old primary that nobody has removed yet.
+            (_, Some(by)) => {
+                format!("After a change by {by}, the Service {service} leads to {}", list(members))
+            }
             (_, None) => format!("The Service {service} now leads to {}", list(members)),
         },
         Action::Host { host, is_ready: true } => format!("Host {host} counts as ready again"),

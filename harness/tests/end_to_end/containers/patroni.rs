@@ -11,8 +11,8 @@ fn asynchronous_patroni_loses_writes_and_the_story_tells_who_moved_the_service()
     sandbox.run(RUN).exits(1).prints(&["acknowledged writes lost"]);
     sandbox.assert_proven_and_healed(&["host-partition"]);
     let report = std::fs::read_to_string(sandbox.latest().join("report.md")).unwrap();
-    let tells_move = |line: &str| line.contains("s | Patroni points the Service primary at");
-    assert!(report.lines().any(tells_move), "{report}");
+    let moves = ["s | After a change by Patroni, the Service", "s | Patroni points the Service"];
+    assert!(moves.into_iter().any(|words| report.contains(words)), "{report}");
     sandbox.run("export latest --out out").exits(0);
 }
 
