@@ -6,7 +6,10 @@ use std::time::Duration;
 
 use deposed_agent::member::ContainerId;
 use deposed_agent::network::Network;
-use deposed_core::{FaultError, Orchestrator, OrchestratorError, OrchestratorKind, ServicePort};
+use deposed_core::{
+    FaultError, OperatorSelector, Orchestrator, OrchestratorError, OrchestratorKind, ServicePort,
+    data_mounts,
+};
 use serde_json::Value;
 
 use crate::Result;
@@ -161,6 +164,18 @@ pub(crate) async fn node_networks(
     Ok(all)
 }
 
+/// Returns the names in Kubernetes of the nodes on which an operator runs. The inventory need not have them.
+pub(crate) async fn operator_nodes(
+    orchestrator: &dyn Orchestrator,
+    operator: &OperatorSelector,
+) -> Result<BTreeSet<String>> {
+    let namespace = format!("--namespace={}", operator.namespace);
+    let selector = format!("--selector={}", operator.selector);
+    let list = get(orchestrator, &["pods", &namespace, &selector]).await?;
+    let running = items(&list["items"]).iter().filter(|pod| pod["status"]["phase"] == "Running");
+    Ok(running.filter_map(|pod| pod["spec"]["nodeName"].as_str()).map(String::from).collect())
+}
+
 /// Returns the name by which Kubernetes knows a host of the inventory.
 pub(crate) fn node_name(orchestrator: &dyn Orchestrator, host: &str) -> Result<String> {
     let unknown = || FaultError::Unsupported(format!("{host} is no node of Kubernetes"));
@@ -212,8 +227,8 @@ impl Pod {
     /// any persistent volume counts.
     pub(crate) fn keeps(&self, data: Option<&str>) -> bool {
         let spec = &self.object["spec"];
-        let own = items(&spec["containers"]).iter().filter(|one| one["name"] == *self.container);
-        let mut mounts = own.flat_map(|container| items(&container["volumeMounts"]));
+        let own = items(&spec["containers"]).iter().find(|one| one["name"] == *self.container);
+        let mounts = items(&own.unwrap_or(&Value::Null)["volumeMounts"]);
         let stays_on_host = spec["nodeSelector"].get("kubernetes.io/hostname").is_some();
         let is_persistent = |mount: &Value| {
             let volume = items(&spec["volumes"]).iter().find(|one| one["name"] == mount["name"]);
@@ -221,10 +236,8 @@ impl Pod {
             mount["readOnly"] != true
                 && (is_of_kind("persistentVolumeClaim") || stays_on_host && is_of_kind("hostPath"))
         };
-        let Some(data) = data else { return mounts.any(is_persistent) };
-        let path = |mount: &&Value| mount["mountPath"].as_str().unwrap_or_default().to_owned();
-        let above = mounts.filter(|mount| std::path::Path::new(data).starts_with(path(mount)));
-        above.max_by_key(|mount| path(mount).len()).is_some_and(is_persistent)
+        let mounts = data_mounts(mounts, |one| one["mountPath"].as_str().unwrap_or_default(), data);
+        mounts.into_iter().any(is_persistent)
     }
 
     /// Returns the ports that the kubelet probes by one of some `methods`, such as `httpGet`.
@@ -269,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn data_outlasts_a_pod_only_if_its_innermost_volume_does() {
+    fn data_outlasts_a_pod_only_if_its_volume_does() {
         let mut spec = json!({
             "containers": [{ "name": "store", "volumeMounts": [
                 { "name": "claim", "mountPath": "/data" },
@@ -282,9 +295,9 @@ mod tests {
                 { "name": "host", "hostPath": {} },
             ],
         });
-        let kept = ["/data/db", "/data/cache/db", "/database", "/host"]
+        let kept = ["/data/db", "/data/cache/db", "/database", "/host", "/"]
             .map(|data| pod(&spec).keeps(Some(data)));
-        assert_eq!(kept, [true, false, false, false]);
+        assert_eq!(kept, [true, false, false, false, true]);
         spec["nodeSelector"] = json!({ "kubernetes.io/hostname": "n1" });
         assert!(pod(&spec).keeps(Some("/host")));
         assert!(!pod(&json!({ "containers": [{ "name": "store" }] })).keeps(None));

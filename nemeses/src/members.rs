@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use deposed_agent::network::ListInterfaces;
 use deposed_core::{
@@ -15,10 +16,12 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::Result;
-use crate::kubernetes::{ApiServer, is_kubernetes};
+use crate::kubernetes::{ApiServer, is_kubernetes, operator_nodes};
 
 /// The programs that carry an agent's channel without Kubernetes.
 const DIRECT_PROGRAMS: [&str; 6] = ["docker", "podman", "nsenter", "lxc", "incus", "ssh"];
+/// The time for which a fault waits to learn what else runs on its hosts.
+const SURVEY_TIME: Duration = Duration::from_secs(5);
 
 pub(crate) fn orchestrator(cx: &FaultContext) -> Result<&Arc<dyn Orchestrator>> {
     cx.cluster
@@ -157,6 +160,58 @@ async fn ensure_allowed_on_members(
         return ensure_consent(orchestrator, Consent::ControlPlane);
     }
     ensure_direct_channels(orchestrator)
+}
+
+/// Returns whether an effect on a member puts everything on its host out of action.
+pub(crate) fn takes_host(effect: Disturbance) -> bool {
+    effect.control_plane == ControlPlane::HostCutOff || effect.processes == Processes::PoweredOff
+}
+
+/// Returns whether a fault on the hosts of some members may leave nobody to carry out a failover. `effects` are those
+/// of all active faults, including this one.
+pub(crate) async fn is_left_unmanaged(
+    cx: &FaultContext,
+    members: &[String],
+    effects: &[(String, Disturbance)],
+) -> bool {
+    let Some(orchestrator) = cx.cluster.orchestrator().map(Arc::as_ref) else { return false };
+    if !is_kubernetes(orchestrator) {
+        return false;
+    }
+    match tokio::time::timeout(SURVEY_TIME, loses_manager(orchestrator, members, effects)).await {
+        Ok(Ok(is_lost)) => is_lost,
+        failure => {
+            tracing::warn!(
+                ?failure,
+                "cannot tell where the operator runs, so progress is not judged"
+            );
+            true
+        }
+    }
+}
+
+async fn loses_manager(
+    orchestrator: &dyn Orchestrator,
+    members: &[String],
+    effects: &[(String, Disturbance)],
+) -> Result<bool> {
+    // No other fault is admitted on the host of an API server.
+    let may_hit_api = orchestrator.allows(Consent::ControlPlane)
+        && effects.iter().any(|(_, effect)| effect.processes == Processes::PoweredOff);
+    if may_hit_api && has_api_server(orchestrator, &hosts_of(orchestrator, members)).await? {
+        return Ok(true);
+    }
+    let Some(operator) = &orchestrator.containers().operator else { return Ok(false) };
+    let mut spared = operator_nodes(orchestrator, operator).await?;
+    for (member, effect) in effects {
+        if takes_host(*effect)
+            && let Some(placement) = orchestrator.placement(member)
+            && let Some(node) = orchestrator.name_of_host(&placement.host)
+        {
+            spared.remove(&node);
+        }
+    }
+    Ok(spared.is_empty())
 }
 
 async fn has_api_server(orchestrator: &dyn Orchestrator, hosts: &[String]) -> Result<bool> {

@@ -1,11 +1,23 @@
 //! The times in which an orchestrator kept a member waiting, or may have killed one without deposed's knowing.
 
-use deposed_core::Span;
+use deposed_core::{Containers, Span};
 use deposed_history::Injection;
 use deposed_history::disturbance::ControlPlane;
 use deposed_history::orchestrator::{Action, DatedAction, blind_from};
 
 use crate::Interval;
+
+/// Returns whether a fault on a host may have taken the operator or the API server with it. No failover is then due.
+pub(crate) fn leaves_unmanaged(fault: &Injection) -> bool {
+    fault.choice.get(Containers::UNMANAGED_PARAMETER).is_some()
+}
+
+/// Returns the error with which the start of a container has failed after a fault, if one has.
+pub(crate) fn why_not_started(fault: &Injection) -> Option<&str> {
+    let figures = &fault.healing.as_ref()?.figures;
+    let mut own = fault.nodes.iter().filter_map(|node| figures.get(node));
+    own.find_map(|figures| figures.get(Containers::NOT_STARTED_FIGURE)?.as_str())
+}
 
 /// Returns the times in which a member, or else any, waited for the orchestrator to start its container again.
 /// They are disjoint and in order.
@@ -75,12 +87,12 @@ pub(crate) fn why_kill_may_be_unreported(
 
 #[cfg(test)]
 mod tests {
-    use deposed_checkers::{Guarantee, Guarantees};
+    use deposed_checkers::{Analysis, AnomalyKind, Guarantee, Guarantees};
     use deposed_core::Waivers;
     use deposed_history::injections;
 
-    use crate::SECOND;
-    use crate::script::{assert_gap, history};
+    use crate::script::{NO_CRASHES, assert_gap, history, plan};
+    use crate::{Assessment, Check, Run, RunRecord, SECOND};
 
     #[test]
     fn a_kill_begins_a_probe_when_it_happens_and_so_does_lasting_blindness() {
@@ -97,6 +109,32 @@ mod tests {
             assert_eq!(probe.map(|probe| probe.begin.time / SECOND), second, "{script}");
         }
         assert_gap("ok:n1 ok:n2 blind:pods", "could not watch");
+    }
+
+    #[test]
+    fn a_kill_does_not_excuse_what_an_earlier_fault_may_have_lost() {
+        let mut plan = plan();
+        plan.system.guarantees.apply("durability=except crash").unwrap();
+        let mut analysis = Analysis::valid("set", "");
+        let losses = analysis.figures.permitted.entry(AnomalyKind::LostElement).or_default();
+        (losses.count, losses.waived) = (1, Some("durability".into()));
+        let checks = &[Check { analysis, elapsed_ms: 0 }];
+        let record = &RunRecord::default();
+        for (script, is_in_doubt) in [
+            ("partition:n1 heal:n1 probe:n1", true),
+            ("partition:n1 fence:n1", true),
+            ("partition:n1 heal:n1 blind:pods", true),
+            ("read-back: partition:n1 heal:n1 exited:n1", true),
+            ("partition:n1 heal:n1 read-back: ok:n2 probe:n1", false),
+            ("read-back: partition:n1 kill:n2", false),
+            ("probe:n1", false),
+        ] {
+            let history = &history(&format!("ok-write:n1 {script} ok:n2"));
+            let run = Run { plan: &plan, record, history, crashes: &NO_CRASHES, checks };
+            let gaps = Assessment::new(run).gaps;
+            let has_gap = gaps.iter().any(|gap| gap.to_string().contains("would excuse its loss"));
+            assert_eq!(has_gap, is_in_doubt, "{script}: {gaps:?}");
+        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! `cluster.toml`.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use deposed_agent::member::OrchestratorKind;
@@ -46,6 +46,10 @@ pub struct Containers {
 impl Containers {
     /// The default of [`Self::timeout`].
     pub const TIMEOUT: Duration = Duration::from_secs(300);
+    /// The parameter of an injection whose hosts may have had an API server, or the last of the operator.
+    pub const UNMANAGED_PARAMETER: &str = "is_unmanaged";
+    /// The figure by which the healing of a member gives the reason why its container could not be started.
+    pub const NOT_STARTED_FIGURE: &str = "not_started";
 
     /// Lists the commands, each after its key in the description.
     pub fn commands(&self) -> Vec<(String, String)> {
@@ -54,6 +58,24 @@ impl Containers {
             .filter_map(|(key, command)| Some((format!("containers.{key}"), command.clone()?)))
             .collect()
     }
+}
+
+/// Selects the mounts of a container that may hold files of its directory `data`: the innermost one above that, and
+/// all below it. If `data` is not known, any may. `target` gives a mount's path in the container.
+pub fn data_mounts<'a, T>(
+    mounts: &'a [T],
+    target: impl Fn(&T) -> &str,
+    data: Option<&str>,
+) -> Vec<&'a T> {
+    let data = Path::new(data.unwrap_or("/"));
+    let above = mounts.iter().filter(|&mount| data.starts_with(target(mount)));
+    let mut selected = Vec::from_iter(above.max_by_key(|&mount| target(mount).len()));
+    for mount in mounts {
+        if Path::new(target(mount)).parent().is_some_and(|parent| parent.starts_with(data)) {
+            selected.push(mount);
+        }
+    }
+    selected
 }
 
 /// The place of a store's operator.
@@ -97,4 +119,6 @@ pub struct OrchestratorAccess {
     pub program: Option<PathBuf>,
     /// The kinds of fault that may reach beyond the members.
     pub allow: BTreeSet<Consent>,
+    /// The ports of the controller's own servers to which, on the user's word, no client program connects.
+    pub unrelated_ports: BTreeSet<u16>,
 }

@@ -57,7 +57,7 @@ pub use client::{Client, ClientError, ClientFactory, Invocation};
 pub use clock_error::{excessive_clock_offset, wrong_times};
 pub use cluster::{Cluster, Orchestrator, OrchestratorError, Placement, Placements};
 pub use configuration::{Configuration, Upload};
-pub use containers::{Consent, Containers, OperatorSelector, OrchestratorAccess};
+pub use containers::{Consent, Containers, OperatorSelector, OrchestratorAccess, data_mounts};
 pub use damage::{DamageOutcome, DigestDifference, corruption_of};
 pub use deposed_agent::member::OrchestratorKind;
 pub use deposed_checkers::Guarantees;

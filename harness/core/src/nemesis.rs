@@ -125,6 +125,19 @@ pub trait NemesisHooks: Nemesis {
         Ok(true)
     }
 
+    /// Describes traffic that has crossed a cut, if there is any. It is polled while a cut is in containers, which
+    /// may be gone before the second `verify`.
+    ///
+    /// # Errors
+    /// If a node cannot be asked.
+    async fn look_for_leak(
+        &mut self,
+        _cx: &FaultContext,
+        _choice: &Choice,
+    ) -> Result<Option<String>, FaultError> {
+        Ok(None)
+    }
+
     /// Ends what the fault may still do to the store, before the history says that healing has begun.
     /// From then on, an exit of the store counts as a failure to restart.
     async fn before_healing(&mut self) {}

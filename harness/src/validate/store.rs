@@ -165,12 +165,6 @@ impl Store {
             let what = format!("damage to {}", Vec::from_iter(spared).join(", "));
             left_out.push(Omission { what, why: "the store does not verify these files".into() });
         }
-        let has_disk_faults =
-            clusters[0].faults.iter().any(|fault| fault.family == FaultFamily::Disk);
-        if has_disk_faults && (info.attached || info.containers.is_some()) {
-            let why = "it would empty the directory; disk faults prove nothing unless the store keeps its data there";
-            left_out.push(Omission { what: "the control of `data`".into(), why: why.into() });
-        }
         if clusters[0].replicas > 1 && system.state_source().is_none() {
             let why = "the description has no [state]".into();
             left_out.push(Omission { what: "the positions and digests of replicas".into(), why });

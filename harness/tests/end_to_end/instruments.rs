@@ -35,7 +35,7 @@ fn doctor_sees_each_instrument_that_does_not_respond() {
         "FAIL  digest changes",
         "FAIL  node down",
         "FAIL  failover",
-        "FAIL  data emptied",
+        "FAIL  data ",
     ]);
 }
 
@@ -71,7 +71,7 @@ fn doctor_passes_the_instruments_of_etcd_and_measures_its_failover() {
         "ok    minority down",
         "ok    majority down",
         "ok    all down",
-        "ok    data emptied",
+        "ok    data ",
     ]);
 }
 

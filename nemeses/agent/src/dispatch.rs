@@ -6,7 +6,7 @@ use crate::request::{Listed, Request, RequestKind};
 use crate::session::Session;
 use crate::{
     AgentError, EndSession, FaultRequest, Heal, ListFaults, Result, brought_up, claim, command,
-    deployment, files, host, image, network, power_switch, relay, store_build, watch,
+    deployment, disk, files, host, image, network, power_switch, relay, store_build, watch,
 };
 
 /// A function that decodes a request, carries it out with its input, and encodes the reply.
@@ -48,6 +48,7 @@ requests! {
         deployment::ListPreexistingLogs,
         deployment::ListProcesses,
         deployment::ListProcessesUsing,
+        disk::FindInData,
         files::InspectPath,
         files::ReadFile,
         host::DescribeHost,

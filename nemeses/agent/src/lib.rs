@@ -82,6 +82,6 @@ pub use state_dir::StateDir;
 pub use sys::files::sha256;
 pub use sys::machine::DiskSpace;
 pub use sys::process::{Process, ProcessStatus, ThreadStatus};
-pub use sys::sockets::ServicePort;
+pub use sys::sockets::{ServicePort, wildcard_ports};
 pub use undo_steps::UndoSteps;
 pub use watchdog::run_watchdog;

@@ -413,6 +413,14 @@ impl NemesisHooks for Isolation {
         Ok(())
     }
 
+    async fn look_for_leak(
+        &mut self,
+        cx: &FaultContext,
+        choice: &Choice,
+    ) -> Result<Option<String>> {
+        self.find_leak(cx, choice).await
+    }
+
     fn nodes_without_quorum(&self, view: &ClusterView, choice: &Choice) -> Vec<String> {
         // A leader that is cut off from the API server may lose its lease, or be given up by its operator.
         if choice.nodes.len() < majority(view.nodes.len()) {

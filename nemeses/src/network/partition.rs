@@ -311,16 +311,7 @@ impl Nemesis for Partitioner {
         let wait = TRAFFIC_WAIT.saturating_sub(self.applied_at.elapsed());
         let blocked = eventually(wait, || self.count_blocked(cx, &grudge, name)).await;
         if self.leak.is_none() {
-            let direct = find_leak(
-                cx,
-                &self.topology,
-                self.traffic(),
-                &choice.nodes,
-                &grudge,
-                self.applied_at,
-            )
-            .await?;
-            self.leak = direct.or(self.survey_services(cx, &grudge).await?);
+            self.leak = self.look_for_leak(cx, choice).await?;
         }
         let (total, figures) = match (blocked, self.leak.clone()) {
             (_, Some(reason)) | (Err(FaultError::Contradicted(reason)), None) => {
@@ -404,6 +395,18 @@ impl NemesisHooks for Partitioner {
         self.masquerading = self.topology.services.find_masquerading(cx).await?;
         self.pingable = on_nodes(&nodes, |node| ping(cx, node, &nodes)).await?;
         Ok(())
+    }
+
+    async fn look_for_leak(
+        &mut self,
+        cx: &FaultContext,
+        choice: &Choice,
+    ) -> Result<Option<String>> {
+        let Partition { grudge, .. } = Partition::deserialize(&choice.parameters)?;
+        let (topology, traffic) = (&self.topology, self.traffic());
+        let direct =
+            find_leak(cx, topology, traffic, &choice.nodes, &grudge, self.applied_at).await?;
+        Ok(direct.or(self.survey_services(cx, &grudge).await?))
     }
 
     fn nodes_without_quorum(&self, view: &ClusterView, choice: &Choice) -> Vec<String> {

@@ -10,7 +10,7 @@ use deposed_agent::Process;
 use deposed_agent::deployment::ListMemberProcesses;
 use deposed_core::{
     Choice, ClusterView, Consent, Effect, Evidence, FaultContext, FaultError, Nemesis,
-    NemesisHooks, Orchestrator, Placement, Remote, Steps, Target, TargetBias, quote,
+    NemesisHooks, Orchestrator, Placement, Remote, Steps, Target, TargetBias, data_mounts, quote,
 };
 use deposed_history::Disturbance;
 use deposed_history::disturbance::Disk;
@@ -242,11 +242,9 @@ async fn has_volume(
     let listed =
         orchestrator.command(&["inspect", "--format={{json .Mounts}}", &id], COMMAND_TIME).await;
     let mounts = serde_json::from_str(&listed.map_err(|error| failure(&error))?)?;
-    let lasting = kubernetes::items(&mounts)
-        .iter()
-        .filter(|mount| mount["RW"] == true && mount["Type"] != "tmpfs");
-    let mut paths = lasting.filter_map(|mount| mount["Destination"].as_str());
-    Ok(paths.any(|path| data.is_none_or(|data| std::path::Path::new(data).starts_with(path))))
+    let all = kubernetes::items(&mounts);
+    let own = data_mounts(all, |one| one["Destination"].as_str().unwrap_or_default(), data);
+    Ok(own.iter().any(|mount| mount["RW"] == true && mount["Type"] != "tmpfs"))
 }
 
 #[async_trait]

@@ -7,8 +7,8 @@ use std::time::Duration;
 use deposed_agent::{Spec, UndoSteps};
 use deposed_core::scenario::Place;
 use deposed_core::{
-    Choice, ClusterView, Effect, EventSender, Evidence, FaultError, Losses, StateDetail, Stop,
-    sample_states,
+    Choice, ClusterView, Containers, Effect, EventSender, Evidence, FaultError, Losses,
+    StateDetail, Stop, sample_states,
 };
 use deposed_history::{Disturbance, FaultAction, FaultEvent};
 use futures_util::future::join_all;
@@ -21,6 +21,7 @@ use super::replacement::StruckContainers;
 use super::restart::{Restart, restart};
 use crate::Result;
 use crate::evidence::on_nodes;
+use crate::members::{is_left_unmanaged, takes_host};
 use crate::membership::has_failed_to_join;
 
 pub(super) const TRIGGER_POLL_INTERVAL: Duration = Duration::from_millis(25);
@@ -84,7 +85,13 @@ impl<'a> Driver<'a> {
             "{}-{id}",
             self.fault.kind.name.replace(|c: char| !c.is_ascii_alphanumeric(), "-")
         );
-        let parameters = choice.parameters.clone();
+        let mut parameters = choice.parameters.clone();
+        if self.place.is_some() && takes_host(self.fault.footprint().effect) {
+            let effects = self.run.locks.effects(false);
+            if is_left_unmanaged(&self.run.cx, &choice.nodes, &effects).await {
+                set_field(&mut parameters, Containers::UNMANAGED_PARAMETER, true);
+            }
+        }
         let disturbances = self.disturbances(choice);
         let event = FaultEvent { disturbances, ..self.event(id, &choice.nodes, parameters) };
         self.sample_positions(&choice.nodes).await;
@@ -312,6 +319,13 @@ impl<'a> Driver<'a> {
                     let figures = json!({ "failed_restart": format!("{node} {state}"), "awaits_operator": true });
                     set_field(&mut evidence.figures, node, figures);
                     state
+                }
+                Restart::NotStarted(reason) => {
+                    failed.push(node.clone());
+                    let mut figures = json!({ "failed_restart": reason });
+                    set_field(&mut figures, Containers::NOT_STARTED_FIGURE, reason);
+                    set_field(&mut evidence.figures, node, figures);
+                    "could not be started"
                 }
                 Restart::Failed(reason) => {
                     failed.push(node.clone());

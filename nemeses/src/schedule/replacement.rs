@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use deposed_agent::deployment::ListMemberProcesses;
 use deposed_agent::{FaultRequest, ListFaults, Process};
-use deposed_core::{FaultContext, FaultFamily, Placement, Remote};
+use deposed_core::{Choice, FaultContext, FaultFamily, Placement, Remote};
 use deposed_history::disturbance::{ControlPlane, Links};
 use tokio::time::sleep;
 
@@ -13,6 +13,8 @@ use super::fault::Fault;
 use crate::members::placement;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The time between two looks for traffic that crosses a cut.
+const LEAK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The containers that an injection has struck. There are none in a store without an orchestrator.
 #[derive(Default)]
@@ -83,6 +85,27 @@ impl StruckContainers {
                 return;
             }
             sleep(POLL_INTERVAL).await;
+        }
+        std::future::pending().await
+    }
+
+    /// Looks for a leak while the containers are still there to show it, and notes the first. It never returns.
+    pub(super) async fn watch_for_leak(
+        &self,
+        cx: &FaultContext,
+        fault: &mut Fault,
+        choice: &Choice,
+        leak: &mut Option<String>,
+    ) {
+        let mut is_suspected = false;
+        while !self.0.is_empty() && leak.is_none() {
+            sleep(if is_suspected { POLL_INTERVAL } else { LEAK_INTERVAL }).await;
+            let seen = fault.nemesis.look_for_leak(cx, choice).await.unwrap_or_default();
+            // A connection that is just closing can pass for a leak once, and a successor's traffic is none.
+            if is_suspected && self.loss(cx).await.is_none() {
+                leak.clone_from(&seen);
+            }
+            is_suspected = seen.is_some();
         }
         std::future::pending().await
     }

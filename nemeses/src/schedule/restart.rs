@@ -15,6 +15,8 @@ use crate::Result;
 const GRACE_PERIOD: Duration = Duration::from_secs(20);
 /// The number of times that a service gets the time of its checks, as long as its process lives.
 const START_WAITS: u32 = 4;
+/// The number of further attempts to start a container, while no fault is active.
+const CONTAINER_RETRIES: u32 = 3;
 
 pub(super) const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -23,6 +25,8 @@ pub(super) enum Restart {
     Ready,
     /// A service exited or stayed unready although no fault was active.
     Failed(String),
+    /// Its container could not be started, so the store has had no chance.
+    NotStarted(String),
     /// The node is up and has not joined, in a store that needs its operator. The checkpoint decides.
     AwaitsOperator,
     /// The run ended first. The checkpoint decides.
@@ -48,6 +52,7 @@ pub(super) async fn restart(
     let attempts = async {
         let mut excused = BTreeSet::new();
         let mut waits = 0;
+        let mut retries = 0;
         loop {
             let period = locks.quiet_period();
             let inherited = running_services(cx, node).await;
@@ -80,6 +85,10 @@ pub(super) async fn restart(
                 continue;
             }
             match started {
+                Ok(Restart::NotStarted(reason)) if retries < CONTAINER_RETRIES => {
+                    tracing::info!(node, %reason, "retrying the start of a container");
+                    retries += u32::from(period.is_some());
+                }
                 Ok(outcome) => return outcome,
                 Err(FaultError::System(
                     error @ (SystemError::NotReady { .. }
@@ -137,7 +146,13 @@ async fn start_services(
     let mut services = cx.system.services(remote.node());
     services.sort_by_key(|service| service.stage);
     for service in &services {
-        service.control(remote, ServiceAction::Start).await?;
+        let started = service.control(remote, ServiceAction::Start).await;
+        if service.is_container
+            && let Err(SystemError::Remote(error @ RemoteError::Failed { .. })) = &started
+        {
+            return Ok(Some(Restart::NotStarted(error.to_string())));
+        }
+        started?;
         run.await_orchestrator().await;
         tokio::select! {
             ready = cx.system.service_ready(remote, service) => ready?,

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::operation::{VOLUME, split_key};
 
 /// A number that no workload uses as a key or as an element.
-const UNUSED: i64 = 900_000_000;
+const UNUSED: u32 = 900_000_000;
 
 /// A write of something new, and the read that shows it.
 #[derive(Debug, Clone)]
@@ -16,6 +16,8 @@ pub struct Marker {
     pub write: Invocation,
     /// The read. For a queue it removes what it finds.
     pub read: Invocation,
+    /// A large number that the write stores, as a key or as a value.
+    pub number: u32,
     /// The value that the result of the read contains.
     trace: Value,
 }
@@ -23,7 +25,8 @@ pub struct Marker {
 impl Marker {
     /// Returns a marker that differs from those of any other `number`, unless the operations allow none.
     pub fn new(supports: &OpSet, number: u32) -> Option<Self> {
-        let n = UNUSED + i64::from(number);
+        let number = UNUSED + number;
+        let n = i64::from(number);
         let key = format!("k{n}");
         let log = format!("log-{n}");
         let id = format!("m{n}");
@@ -50,6 +53,7 @@ impl Marker {
         Some(Self {
             write: Invocation::new(write, argument.into()),
             read: Invocation::new(read, query.into()),
+            number,
             trace: trace.into(),
         })
     }

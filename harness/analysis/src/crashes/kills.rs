@@ -1,14 +1,14 @@
 //! Judges the orchestrator's kills, and tells the deaths that they caused from crashes.
 
 use deposed_checkers::AnomalyKind;
-use deposed_core::{Death, ExitStatus, Span};
+use deposed_core::{Death, ExitStatus, OrchestratorKind, Span};
 use deposed_history::Injection;
 use deposed_history::disturbance::ControlPlane;
 use deposed_history::orchestrator::{Action, KillCause, Outage, outages};
 
 use super::{Crash, Judge, LAST_WORDS_NS, when};
 use crate::excuses::{Excuses, Symptom, time};
-use crate::orchestration::{backed_off_ns, why_kill_may_be_unreported};
+use crate::orchestration::{backed_off_ns, why_kill_may_be_unreported, why_not_started};
 use crate::{Gap, GapCause, Interval, RunRecord};
 
 /// The time in which a probe fails often enough for a kill, with the defaults of Kubernetes.
@@ -97,6 +97,15 @@ impl Judge<'_> {
                 KillCause::Eviction => format!("{member} was evicted"),
                 KillCause::Deletion => format!("{member} was deleted or told to stop"),
             };
+            // An engine ends no container by itself, and does not say who asked it to.
+            if matches!(
+                self.plan.system.orchestrator,
+                Some(OrchestratorKind::Docker | OrchestratorKind::Podman)
+            ) {
+                let gap = Gap::new(format!("{event} {}, and not by deposed", when(at.to_ns)));
+                self.doubt(member, gap.advice("find out what else uses the engine").at(time_ns));
+                continue;
+            }
             let probing = Interval { from: time_ns.saturating_sub(PROBING_NS), to: time_ns };
             if record.cpu_waits.is_some() && record.processor_share(probing) < UNHINDERED_SHARE {
                 let gap = Gap::new(format!("{event} {}, on a busy machine", when(at.to_ns)));
@@ -117,8 +126,13 @@ impl Judge<'_> {
         }
     }
 
-    /// Returns the gap for a restart that failed after the orchestrator had used up most of its time.
+    /// Returns the gap for a restart that failed after the orchestrator had used up most of its time, or had
+    /// failed to start a container. A node may need that peer.
     pub(super) fn held_back(&self, node: &str, fault: &Injection) -> Option<Gap> {
+        if let Some(error) = why_not_started(fault) {
+            let gap = Gap::new(format!("a container could not be started after {}", fault.fault));
+            return Some(gap.quoting(error).caused_by(GapCause::Harness).at(fault.begin.time));
+        }
         let wait = Interval { from: time(fault.heal) as u64, to: time(fault.healed) as u64 };
         if 2 * backed_off_ns(self.actions, Some(node), wait) <= wait.length() {
             return None;

@@ -365,6 +365,11 @@ fn a_kill_accounts_for_one_exit() {
 }
 
 #[test]
+fn a_container_that_its_engine_could_not_start_has_not_failed_to_restart() {
+    Case { script: "kill:n1 not-started:n1", unready: &["n1"], ..Case::default() }.gives("gap");
+}
+
+#[test]
 fn a_back_off_is_no_failure_to_restart() {
     let case = |script| Case { script, unready: &["n1"], ..Case::default() };
     case("kill:n1 back-off:n1 no-restart:n1").gives("gap");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use deposed_core::plan::Plan;
-use deposed_core::scenario::ExperimentEvent;
+use deposed_core::scenario::{Attempt, ExperimentEvent, ReadBackOccasion};
 use deposed_history::disturbance::{Clock, ControlPlane, Disk, Links, Processes};
 use deposed_history::orchestrator::{Action, KillCause};
 use deposed_history::{
@@ -35,7 +35,7 @@ pub(crate) fn history(script: &str) -> History {
             "jump-5s" => Some(Clock::JumpMs(5000).into()),
             "drift-2%" => Some(Clock::DriftPpm(20_000).into()),
             "slow-disk" => Some(Disk::Slow.into()),
-            "kill" | "stop" => Some(Processes::Stopped.into()),
+            "kill" | "stop" | "fence" => Some(Processes::Stopped.into()),
             "storm" => {
                 Some(Disturbance { links: Links::Stormy, ..Processes::KilledRepeatedly.into() })
             }
@@ -62,6 +62,7 @@ pub(crate) fn history(script: &str) -> History {
             "upgrade" => (word, step(Build::New)),
             "roll-back" => ("upgrade", step(Build::Old)),
             "jump-5s" | "drift-2%" => ("clock", json!(null)),
+            "fence" => (word, json!({ "by": "n2" })),
             "wipe-at-once" => ("wipe", json!(null)),
             _ => (word, json!(null)),
         };
@@ -115,10 +116,20 @@ pub(crate) fn history(script: &str) -> History {
             }
             "no-restart" => ops
                 .extend(fault(FaultAction::Heal, json!({ node: { "failed_restart": "bad log" } }))),
+            "not-started" => {
+                let figures = json!({ "failed_restart": "no port", "not_started": "no port" });
+                ops.extend(fault(FaultAction::Heal, json!({ node: figures })));
+            }
             "final" => ops.push(deposed_history::fencing::LogEvent::FinalPhase.to_op()),
             "experiment" => {
                 let experiment = node.parse().unwrap();
                 ops.push(ExperimentEvent::Began { experiment, name: String::new() }.to_op());
+            }
+            "read-back" => {
+                let occasion = ReadBackOccasion::BeforeExperiment;
+                ops.push(ExperimentEvent::ReadBackBegan { occasion }.to_op());
+                let attempt = Attempt { has_served: true, ..Attempt::default() };
+                ops.push(ExperimentEvent::ReadBackEnded { attempt }.to_op());
             }
             "own-read" => {
                 let server = deposed_history::Server { node, epoch: None, leader: false };

@@ -57,6 +57,11 @@ pub(super) trait Backend: Send + Sync {
         Ok(BTreeSet::new())
     }
 
+    /// Says why `down` could destroy something besides those objects, if it could.
+    async fn risk_of_down(&self) -> Result<Option<String>, OrchestratorError> {
+        Ok(None)
+    }
+
     /// Runs a shell command of the description, in an environment that pins the context and the namespace.
     async fn script(
         &self,

@@ -139,7 +139,11 @@ pub(super) async fn take_down_leftover(
     backend: &dyn Backend,
     hosts: &Cluster,
 ) -> Result<Option<String>, OrchestratorError> {
-    let Some(doubt) = doubt(&store.objects, backend.objects().await?) else {
+    let mut doubt = doubt(&store.objects, backend.objects().await?);
+    if doubt.is_none() {
+        doubt = backend.risk_of_down().await?;
+    }
+    let Some(doubt) = doubt else {
         return take_down(store, containers, backend, hosts).await.map(|()| None);
     };
     forget(store, hosts).await?;

@@ -3,13 +3,14 @@
 //! A client is refused only before it has sent anything. Whatever goes wrong later is a reset, after which it
 //! cannot know what the server has got, just as without the relay.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use deposed_agent::relay::{CHUNK_BYTES, Connect, Connected, Disconnect, Receive, Transmit};
-use deposed_core::Remote;
+use deposed_core::{OrchestratorError, Remote};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -26,6 +27,23 @@ const HALF_CLOSED_TIME: Duration = Duration::from_secs(5);
 
 /// The host from which a new connection is made, and the server's address there.
 pub(super) type Route = (Arc<dyn Remote>, SocketAddr);
+
+/// Fails if a server of the controller listens on all addresses, unless its port is `unrelated` or that of SSH.
+/// It answers at the members' addresses too, and only root could keep a client program away from it.
+pub(super) fn ensure_no_other_server(unrelated: &BTreeSet<u16>) -> Result<(), OrchestratorError> {
+    const SSH_PORT: u16 = 22;
+    let mut ports = Vec::from_iter(deposed_agent::wildcard_ports());
+    ports.retain(|port| *port != SSH_PORT && !unrelated.contains(port));
+    if ports.is_empty() {
+        return Ok(());
+    }
+    let reason = format!(
+        "servers of this machine listen on all addresses at the ports {ports:?}, and would get whatever the \
+         program sends to a member there; bind them to one address or, if the program uses none of these \
+         ports, add them to `unrelated_ports` in the cluster file's [orchestrator]"
+    );
+    Err(OrchestratorError::new("relay the client program", reason))
+}
 
 /// Relays each connection to `address` along the route of that moment.
 ///
@@ -178,6 +196,17 @@ mod tests {
                 Err(_) => sleep(PROBE_INTERVAL / 10).await,
             }
         }
+    }
+
+    #[test]
+    fn a_server_on_all_addresses_is_refused_unless_it_is_declared_unrelated() {
+        let server = std::net::TcpListener::bind("0.0.0.0:0").unwrap();
+        let port = server.local_addr().unwrap().port();
+        let mut unrelated = BTreeSet::from_iter(0..=u16::MAX);
+        ensure_no_other_server(&unrelated).unwrap();
+        unrelated.remove(&port);
+        let error = ensure_no_other_server(&unrelated).unwrap_err().to_string();
+        assert!(error.contains(&format!("[{port}]")), "{error}");
     }
 
     #[tokio::test]

@@ -111,7 +111,7 @@ impl Store {
         addresses
     }
 
-    /// Fails unless the relays can listen. Clients would otherwise write to whatever has their port.
+    /// Fails unless clients can reach only the relays. They would otherwise write to whatever has their port.
     fn check_ports(&self) -> Result<(), OrchestratorError> {
         for address in self.members.iter().flat_map(|member| self.relay_addresses(member.node())) {
             std::net::TcpListener::bind(address).map_err(|error| {
@@ -119,6 +119,12 @@ impl Store {
                               below 1024 needs root";
                 OrchestratorError::new(format!("relay clients from {address}"), format!("{error}; {advice}"))
             })?;
+        }
+        // The ports of deposed's own clients are known, and were checked with the description.
+        let has_program =
+            |member: &MemberRemote| !self.system.configuration(member.node()).client.is_empty();
+        if self.system.info().client_package.is_none() && self.members.iter().any(has_program) {
+            relay::ensure_no_other_server(&self.access.unrelated_ports)?;
         }
         Ok(())
     }
@@ -279,6 +285,10 @@ impl Orchestrator for Store {
         // For the next command, in case `down` fails. A host that is lost must not keep the store up.
         let _ = store.add(objects, &self.hosts).await;
         self.ensure_claimed().await?;
+        if let Some(risk) = self.backend.risk_of_down().await? {
+            ownership::forget(&store.record, &self.hosts).await?;
+            return Err(OrchestratorError::new("`containers.down` was not run", risk));
+        }
         ownership::take_down(&store.record, &self.containers, &*self.backend, &self.hosts).await
     }
 

@@ -8,6 +8,7 @@ use deposed_core::{OrchestratorAccess, OrchestratorError, OrchestratorKind};
 use serde_json::Value;
 
 use super::engine::{self, Container};
+use super::kubernetes::objects::{items, text};
 use super::tool::Tool;
 
 /// The parts of the keys of labels that change with a failover, an update or a replacement.
@@ -148,14 +149,6 @@ fn has_label(pod: &Value, (key, value): (&String, &Value)) -> bool {
 
 fn name(object: &Value) -> String {
     text(&object["metadata"]["name"]).into()
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
 }
 
 fn entries(map: &Value) -> impl Iterator<Item = (&String, &Value)> {

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use deposed_agent::disk::FindInData;
 use deposed_core::recovery::STABLE_READS;
 use deposed_core::{Client, Instrument, Primary, Remote, ServiceAction, StateDetail};
 use deposed_workloads::client::Marker;
@@ -36,7 +37,7 @@ pub(super) struct Controls<'a> {
 }
 
 impl Controls<'_> {
-    /// Carries out one control. That of [`Instrument::Data`] destroys the store.
+    /// Carries out one control. That of [`Instrument::Data`] may destroy the store.
     pub(super) async fn run(&self, instrument: Instrument) -> Outcome {
         self.events.working(format!("trying the control of {}", instrument.name()));
         match instrument {
@@ -199,24 +200,60 @@ impl Controls<'_> {
             )),
             Ok(None) => Err(format!(
                 "while {name} was paused, no node named a successor within {limit:?}: make [primaries] ask each \
-                 node for its present view, or raise `failover_time`"
+                 node for its present view, or raise `failover_time`. If the store never fails over, remove that \
+                 and waive `progress`"
             )),
             Err(error) => Err(error),
         })
     }
 
-    /// With every `data` emptied, the data must be gone.
+    /// With every `data` emptied, the data must be gone. If it is not deposed's to empty, a write must arrive there.
     async fn data(&self) -> Outcome {
-        let info = self.subject.deployment.system.info();
-        // A container's volumes are its orchestrator's, and are never emptied.
-        if info.attached || info.containers.is_some() {
+        let Deployment { cluster, system } = &self.subject.deployment;
+        let may_empty = !system.info().attached && system.info().containers.is_none();
+        let has_data = cluster
+            .nodes()
+            .any(|node| system.services(node).iter().any(|service| service.data.is_some()));
+        if !may_empty && !has_data {
             return None;
         }
         let Some(marker) = self.subject.marker() else {
             let why = "the client has no write that can be looked for, so disk faults may miss the data: add `write` and `read`";
             return Some(Err(why.into()));
         };
-        Some(self.emptying_loses(&marker).await)
+        if may_empty {
+            return Some(self.emptying_loses(&marker).await);
+        }
+        if let Err(error) = self.write_arrives(&marker).await {
+            return Some(Err(error));
+        }
+        // A large compressed file can have the four bytes of one number by chance.
+        Some(self.write_arrives(&self.subject.marker()?).await)
+    }
+
+    async fn write_arrives(&self, marker: &Marker) -> Result<String, String> {
+        let Deployment { cluster, system } = &self.subject.deployment;
+        self.subject.write(marker).await?;
+        let limit = self.subject.election_limit();
+        let search = async || {
+            for remote in cluster.remotes() {
+                for service in system.services(remote.node()) {
+                    let Some(data) = service.data else { continue };
+                    let request =
+                        FindInData { data: data.into(), logs: service.logs, number: marker.number };
+                    let found = remote.ask(request).await.map_err(|error| error.to_string())?;
+                    if let Some(file) = found {
+                        let node = &remote.node().name;
+                        return Ok(format!("a write has arrived in {} on {node}", file.display()));
+                    }
+                }
+            }
+            Err(format!(
+                "within {limit:?}, a write was not found in any file below `data`, so disk faults may miss the \
+                 data: correct `data`, or leave it out if the store encrypts its files or writes them only later"
+            ))
+        };
+        insist(limit, search).await
     }
 
     async fn emptying_loses(&self, marker: &Marker) -> Result<String, String> {

@@ -88,12 +88,12 @@ impl ConformanceCheck {
     }
 }
 
-/// The step of each control. The last destroys the store.
+/// The step of each control. The last may destroy the store.
 const CONTROLS: [(ConformanceStep, Instrument); 4] = [
     (ConformanceStep::DigestChanges, Instrument::Digest),
     (ConformanceStep::NodeDown, Instrument::Client),
     (ConformanceStep::Failover, Instrument::Primaries),
-    (ConformanceStep::DataEmptied, Instrument::Data),
+    (ConformanceStep::Data, Instrument::Data),
 ];
 
 /// The range of the first marker's number. An attached store may still hold those of an earlier check.

@@ -34,8 +34,9 @@ pub enum ConformanceStep {
     MajorityDown,
     /// An outage of all of them
     AllDown,
-    /// With every data directory emptied, the data is gone
-    DataEmptied,
+    /// With every data directory emptied, the data is gone. Where it may not be emptied, a write arrives there
+    #[value(alias = "data-emptied")]
+    Data,
     /// The operator's procedure finds its programs, on a store that is stopped
     Recover,
     /// The setup and the client, with the stress values

@@ -3,6 +3,7 @@
 //! TCP sockets come from sock_diag(7). To list them in `/proc`, the kernel would walk its whole table
 //! of connections, and would not tell when data last arrived.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -116,6 +117,12 @@ pub(crate) fn listening_on(ports: &[ServicePort]) -> Vec<ListeningSocket> {
     let mut sockets = if are_all_tcp { listening_on_tcp() } else { listening() };
     sockets.retain(|socket| ports.contains(&socket.port));
     sockets
+}
+
+/// Lists the TCP ports on which some program of this machine listens on all addresses.
+pub fn wildcard_ports() -> BTreeSet<u16> {
+    let sockets = listening_on_tcp().into_iter().filter(|socket| socket.address.is_unspecified());
+    sockets.map(|socket| socket.port.number()).collect()
 }
 
 fn listening_on_tcp() -> Vec<ListeningSocket> {

@@ -369,9 +369,16 @@ impl AnnouncedInjection<'_> {
         }
         link.progress.send_modify(|progress| progress.active_since = Some(Instant::now()));
         link.enter(Stage::Active);
+        let mut leak = None;
         tokio::select! {
             () = link.ended() => {}
             () = driver.struck.until_lost(&run.cx) => {}
+            () = driver.struck.watch_for_leak(&run.cx, driver.fault, choice, &mut leak) => {}
+        }
+        if let Some(leak) = leak.filter(|_| applied.is_ok()) {
+            let evidence = Evidence::new(Effect::Indeterminate, leak);
+            driver.record(event, FaultAction::Hold, Some(evidence)).await;
+            return effect;
         }
         if record_loss(driver, event).await {
             return effect;

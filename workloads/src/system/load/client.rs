@@ -15,7 +15,7 @@ use crate::client::{
     BundledProgram, ClientSource, ClientSpec, FEATURES, KINDS, PRIMARIES, PROGRAMS, READY,
     ThroughService, own_timeout,
 };
-use crate::system::schema::SystemFile;
+use crate::system::schema::{SystemFile, Template};
 use crate::system::spanned::Spanned;
 
 /// A client that `client.kind` can name.
@@ -133,6 +133,9 @@ fn render_for(
         .iter()
         .map(|(name, value)| (name.clone(), r.text(&format!("client.settings.{name}"), value)));
     let mut settings: BTreeMap<String, String> = settings.collect();
+    for (name, template) in &section.settings {
+        check_relayed(file, &format!("client.settings.{name}"), template, &settings[name], r);
+    }
     if section.kind.is_some() != section.run.is_empty() {
         r.error("client", at, "needs exactly one of `kind` and `run`");
         return None;
@@ -286,18 +289,26 @@ fn address(file: &SystemFile, r: &mut Renderer<'_>) -> Option<SocketAddr> {
                        through a Service, name it in `containers.service`";
         r.error("client.endpoint", endpoint, message);
     }
-    // Without a relay on that port, the client would reach a server of the controller itself.
-    let port = ServicePort::Tcp(addr.port());
-    if file.containers.is_some()
-        && !super::services::ports(file, r).values().any(|one| *one == port)
-    {
-        r.error(
-            "client.endpoint",
-            endpoint,
-            format!("add its port {port} to the service's `ports`"),
-        );
-    }
+    check_relayed(file, "client.endpoint", endpoint, &text, r);
     Some(addr)
+}
+
+/// Reports a member's address in `text` whose port has no relay. It would lead to a server of the controller itself.
+fn check_relayed(file: &SystemFile, field: &str, at: &Template, text: &str, r: &mut Renderer<'_>) {
+    if file.containers.is_none() {
+        return;
+    }
+    let ports = super::services::ports(file, r);
+    let words = text.split(|c: char| !c.is_ascii_digit() && c != '.' && c != ':');
+    for addr in words.filter_map(|word| word.parse::<SocketAddr>().ok()) {
+        let port = ServicePort::Tcp(addr.port());
+        let is_member =
+            r.nodes.iter().any(|node| [node.addr, node.client_addr()].contains(&addr.ip()));
+        if is_member && !ports.values().any(|one| *one == port) {
+            r.error(field, at, format!("add its port {port} to the service's `ports`"));
+            return;
+        }
+    }
 }
 
 /// Returns the default of the setting `nodes`: all `servers`, reached as `own` is at `endpoint`.

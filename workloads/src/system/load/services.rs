@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use deposed_core::plan::ClusterPlan;
 use deposed_core::{Readiness, Service, ServicePort, SystemSource, quote};
 use minijinja::Value;
 
@@ -62,7 +63,11 @@ pub(super) fn render(
             ("bin", bin.into()),
         ];
         variables.insert(service.name.clone(), Value::from(BTreeMap::from(directories)));
-        services.push(Service { stage, allow_data_loss: options.allow_data_loss, ..service });
+        // The volumes of a run's own lab are older than the run, but were made for it.
+        let is_in_own_lab =
+            service.is_container && !file.is_attached() && options.cluster == ClusterPlan::EMBEDDED;
+        let allow_data_loss = options.allow_data_loss || is_in_own_lab;
+        services.push(Service { stage, allow_data_loss, ..service });
     }
     r.define("services", variables);
 

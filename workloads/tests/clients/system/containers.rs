@@ -52,6 +52,11 @@ fn whatever_cannot_work_in_containers_is_refused() {
         ("[service]", "[service]\nstart = 'serve'", "service: remove `start`"),
         ("[service]", "[install]\nrun = ['make']\n[service]", "excludes `install.run`"),
         ("run = ['client']", "kind = 's3'\nendpoint = '{{ node.addr }}:80'", "add its port 80"),
+        (
+            "[client]",
+            "[client]\nsettings.nodes = 'm1={{ node.addr }}:7000,m2={{ node.addr }}:81'",
+            "client.settings.nodes: add its port 81",
+        ),
         ("run = ['client']", "kind = 'mongodb'", "cannot reach those of containers"),
         (
             "[client]",

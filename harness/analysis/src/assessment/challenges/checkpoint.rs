@@ -81,8 +81,12 @@ pub(super) fn recovery_from<'a>(
             && died.to < passed.ended_ns
             && !assessment.faults.iter().any(is_planned)
     });
-    let is_hidden = has_death || assessment.faults.iter().any(hides_it);
+    let is_hidden = assessment.faults.iter().any(hides_it);
     require(!is_hidden, "a node was restarted between its healing and the checkpoint")?;
+    require(
+        !has_death,
+        "a process was restarted by the store or its supervisor before the checkpoint",
+    )?;
     Ok(passed)
 }
 

@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 
 use deposed_core::{FaultFamily, Function};
-use deposed_history::disturbance::Links;
+use deposed_history::disturbance::{ControlPlane, Links};
 use deposed_history::fencing::LogEvent;
 use deposed_history::{Disturbance, History, Outcome, Position, ValueRef};
 
 use super::accesses::{Access, Accesses, Role};
 use super::window::{Challenged, FaultWindow, SPARED_LEADER, State, require};
 use crate::route::SERVICE;
-use crate::{Interval, split};
+use crate::{Interval, SECOND, split};
 
 /// Tells which writes a later read could have missed.
 pub(super) struct ReadBack<'a> {
@@ -53,6 +53,8 @@ impl<'a> ReadBack<'a> {
         };
         let mut writes = self.accesses.acknowledged_in(time).peekable();
         require(writes.peek().is_some(), "no write had just been acknowledged")?;
+        let blocked = "the clients on the cut-off host may have waited for the locks of an interrupted transaction";
+        require(!blocks_local_writers(self.accesses, window), blocked)?;
         let missing = "no read and no log of the resource shows which writes took effect";
         require(writes.any(|write| self.shows(write, window, not_before)), missing)
     }
@@ -101,6 +103,42 @@ impl<'a> ReadBack<'a> {
     }
 }
 
+/// Returns whether the cut of a host interrupted a transaction from another host, and every client that was
+/// writing on the host itself then waited for a key that may have been locked. Nobody was left to send the
+/// writes that the old leader might have acknowledged and lost.
+fn blocks_local_writers(accesses: &Accesses<'_>, window: &FaultWindow<'_>) -> bool {
+    /// The shortest duration of an operation that counts as a wait.
+    const WAIT: u64 = SECOND / 10;
+    let Some(fault) = window.fault else { return false };
+    let is_local = |node: &str| {
+        let effect = fault.disturbance_on(node);
+        effect.control_plane == ControlPlane::HostCutOff && effect.links != Links::Intact
+    };
+    let onset = Interval { from: fault.begin.time, to: window.during.from + SECOND };
+    let mut waiting = Vec::from_iter(accesses.pending_in(onset));
+    waiting.retain(|access| access.time.length() >= WAIT);
+    let mut holders = waiting.clone();
+    holders.retain(|access| {
+        // A transaction from elsewhere gets no lock after the cut.
+        let has_arrived = access.time.from <= window.during.from
+            && (access.server == SERVICE || is_local(access.server));
+        matches!(access.function, Some(Function::Txn | Function::Cas | Function::Dequeue))
+            && (has_arrived || is_local(access.node))
+    });
+    if holders.iter().all(|holder| is_local(holder.node)) {
+        return false;
+    }
+    waiting.retain(|access| {
+        holders.iter().any(|holder| holder.key == access.key && holder.call != access.call)
+    });
+
+    let client = |access: &Access<'_>| accesses.history.op(access.call.invocation()).process();
+    let blocked = Vec::from_iter(waiting.into_iter().map(client));
+    let earlier = accesses.pending_in(Interval { to: onset.from, ..window.before });
+    let mut writes = earlier.filter(|access| !access.is_read() && is_local(access.node)).peekable();
+    writes.peek().is_some() && writes.all(|write| blocked.contains(&client(write)))
+}
+
 /// Returns whether the history has the log of a resource that took writes.
 pub(super) fn has_resource_log(history: &History) -> bool {
     history.ops().any(|op| matches!(LogEvent::parse(op), Some(LogEvent::Write { .. })))
@@ -135,7 +173,10 @@ pub(super) fn integrity(accesses: &Accesses<'_>, window: &FaultWindow<'_>) -> Ch
     let mut later = accesses.pending_in(Interval { from: window.back(), to: u64::MAX });
     let is_answered =
         |read: &Access<'_>| read.is_read() && read.succeeded() && window.hits(read.entered_at);
-    require(later.any(is_answered), "no node that was hit answered a read")
+    require(
+        later.any(is_answered),
+        "no node that was hit is known to have answered a read afterwards",
+    )
 }
 
 /// A series of polls in which one client always asked for the events after the last that it had got.

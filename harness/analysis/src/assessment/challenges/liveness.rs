@@ -12,6 +12,7 @@ use super::checkpoint::recovery_from;
 use super::window::{Challenged, FaultWindow, SPARED_LEADER, State, require};
 use crate::assessment::NOT_PROMISED;
 use crate::checks::{compared_digests, compared_reads};
+use crate::orchestration::leaves_unmanaged;
 use crate::route::SERVICE;
 use crate::{Assessment, Gap, Interval, Symptom};
 
@@ -100,6 +101,7 @@ pub(super) fn progress(
     let absent = fault.absent_nodes().len();
     let is_outage = window.state != State::Serving && absent > 0 && 2 * absent < nodes;
     require(is_outage, "it did not take a minority entirely out of the cluster")?;
+    require(!leaves_unmanaged(fault), "it may have taken out the operator or the API server too")?;
     // A node that is being restarted may take part before it is known to be ready.
     let to = fault.heal.map_or(window.during.to, |heal| heal.time);
     let mut writes = accesses.acknowledged_in(Interval { to, ..window.during });

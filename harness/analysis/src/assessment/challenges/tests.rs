@@ -10,7 +10,7 @@ use deposed_core::plan::Plan;
 use deposed_core::scenario::{
     Attempt, Duty, ExperimentEvent, ExperimentPart, Place, Shortfall, StepRecord, StepResult,
 };
-use deposed_history::disturbance::{Clock, Disk, Links, Processes};
+use deposed_history::disturbance::{Clock, ControlPlane, Disk, Links, Processes};
 use deposed_history::fencing::LogEvent;
 use deposed_history::{
     Disturbance, Effect, Evidence, FaultAction, FaultEvent, Header, History, Leader, Leadership,
@@ -37,7 +37,7 @@ fn history(script: &str) -> History {
     let mut ops = Vec::new();
     let mut now = 0;
     let mut active = Vec::new();
-    let mut waiting = None;
+    let mut waiting = Vec::new();
     let mut place = Place { part: ExperimentPart::Strike, ..Place::default() };
     let mut first_faults = std::collections::BTreeMap::new();
     for word in script.split_whitespace() {
@@ -127,12 +127,15 @@ fn history(script: &str) -> History {
                     .chain(nodes.iter().map(|name| digest(name).to_op()))
                     .collect()
             }
-            ")" => Vec::from_iter(waiting.take()),
+            ")" => std::mem::take(&mut waiting),
             family @ ("partition" | "pause" | "crash" | "power-loss" | "disk-full" | "clock"
-            | "storm" | "lost-replies") => {
+            | "storm" | "lost-replies" | "host-partition") => {
                 let offset_ms: i64 = parts.get(2).map_or(60_000, |ms| ms.parse().unwrap());
                 let disturbance: Disturbance = match family {
                     "partition" => Links::CutOff.into(),
+                    "host-partition" => {
+                        Disturbance { links: Links::CutOff, ..ControlPlane::HostCutOff.into() }
+                    }
                     "pause" => Processes::Paused.into(),
                     "storm" => Links::Stormy.into(),
                     "lost-replies" => Links::ClientsUnanswered.into(),
@@ -158,7 +161,7 @@ fn history(script: &str) -> History {
             f => {
                 let [invoke, end] = operation(f, &nodes[0], parts.get(2).copied(), outcome);
                 if outcome == "(" {
-                    waiting = Some(end);
+                    waiting.push(end);
                     vec![invoke]
                 } else {
                     vec![invoke, end]
@@ -252,6 +255,21 @@ fn durability_needs_a_fresh_write_on_the_nodes_that_were_hit_and_a_later_read() 
             ("write:1 read:1", "no fault"),
         ],
     );
+}
+
+#[test]
+fn durability_is_not_challenged_while_stranded_locks_stop_the_old_leaders_clients() {
+    let blocked = "append:1:log write:2 served-by:1 cas:2( host-partition:1 write:1( wait:1 ): heal: read:2:log";
+    assert_challenges(Durability, &[(blocked, "waited for the locks")]);
+    for (from, to) in [
+        ("cas:2(", "cas:2"),
+        ("cas:2(", "write:2("),
+        ("write:1(", "write:1"),
+        ("write:1(", "write:1:y("),
+    ] {
+        assert_challenges(Durability, &[(blocked.replace(from, to).as_str(), "host-partition")]);
+    }
+    assert_challenges(Durability, &[(blocked.replace("host-", "").as_str(), "partition")]);
 }
 
 #[test]

@@ -4,8 +4,9 @@
 
 use deposed_checkers::Guarantee;
 use deposed_core::scenario::{
-    Attempt, Duty, ReadBackOccasion, ReadBackRecord, Shortfall, last_checkpoint,
+    Attempt, Duty, ReadBackOccasion, ReadBackRecord, Repair, Shortfall, last_checkpoint,
 };
+use deposed_history::{Injection, Moment};
 
 use super::{Gap, lacked_processor};
 use crate::recovery::{Doubt, Failure, RecoveryResult, Subject};
@@ -156,8 +157,13 @@ fn unread_data(assessment: &Assessment<'_>) -> Option<Gap> {
 
 /// Reports data that is missing in the probe of durability, and may have been so before that began.
 pub(super) fn unread_before_probe(assessment: &Assessment<'_>) -> Option<Gap> {
-    let before = assessment.waivers.read_back_before_probe(assessment.run.history)?;
-    let was_read = before.attempt.has_served && unread_in(&before.attempt).is_none();
+    let probe = assessment.waivers.probe_of(Guarantee::Durability)?;
+    let before = assessment.waivers.read_back_before_probe(assessment.run.history);
+    let read_ns = before.as_ref().map_or(0, |record| record.began.time);
+    let has_succeeded = before
+        .is_none_or(|record| record.attempt.has_served && unread_in(&record.attempt).is_none());
+    let was_read =
+        has_succeeded && !has_preempted_read_back(&assessment.faults, probe.begin, read_ns);
     // A loss also shows as a stale read, or as whatever else the probe waives.
     let is_probed = |&guarantee: &Guarantee| assessment.waivers.probe_of(guarantee).is_some();
     let has_loss = assessment.findings.iter().any(|finding| {
@@ -167,11 +173,22 @@ pub(super) fn unread_before_probe(assessment: &Assessment<'_>) -> Option<Gap> {
     if was_read || !has_loss && unread_data(assessment).is_none() {
         return None;
     }
-    let fault = &assessment.waivers.probe_of(Guarantee::Durability)?.fault;
+    let fault = &probe.fault;
     let gap = Gap::new(format!(
         "data may be lost, since it could not all be read before the {fault} that would excuse its loss"
     ));
     Some(gap.of(Guarantee::Durability).caused_by(GapCause::Suspicious))
+}
+
+/// Returns whether a probe began before the effect of an earlier fault was read back. The executor cannot foresee an
+/// outage by the store or its orchestrator, nor a broken watch. `read_ns` is the beginning of the last read-back before
+/// the probe, or 0.
+fn has_preempted_read_back(faults: &[Injection], probe: Moment, read_ns: u64) -> bool {
+    let is_planned = |fault: &Injection| fault.caused_by().is_none() || Repair::is_repair(fault);
+    let is_foreseen = faults.iter().any(|fault| fault.begin == probe && is_planned(fault));
+    let is_unread =
+        |fault: &Injection| fault.begin.time < probe.time && read_ns < Interval::of_fault(fault).to;
+    !is_foreseen && faults.iter().any(is_unread)
 }
 
 /// Returns the shortfall of a read-back in which no node would read some acknowledged data.

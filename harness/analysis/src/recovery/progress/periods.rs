@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use deposed_history::{Effect, Injection, injections};
 
+use crate::orchestration::leaves_unmanaged;
 use crate::recovery::calls::Calls;
 use crate::{Interval, Symptom};
 
@@ -80,7 +81,7 @@ fn nodes_kept_out(faults: &[Injection], time: Interval) -> Option<BTreeSet<&str>
         let is_in_effect = fault.effect() == Effect::Proven
             && fault.applied.is_some_and(|applied| applied.time <= time.from)
             && fault.heal.is_none_or(|heal| time.to <= heal.time);
-        if !is_in_effect || fault.absent_nodes().is_empty() {
+        if !is_in_effect || fault.absent_nodes().is_empty() || leaves_unmanaged(fault) {
             return None;
         }
         nodes.extend(fault.absent_nodes());

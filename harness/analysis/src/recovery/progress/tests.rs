@@ -89,7 +89,7 @@ impl Story {
     /// Injects a fault of a family on one node. A crash is an outage.
     fn inject(mut self, family: &str, node: &str) -> Self {
         let disturbance: Disturbance = match family {
-            "crash" => Processes::Stopped.into(),
+            "crash" | "operator-host" => Processes::Stopped.into(),
             "partition" => Links::Cut.into(),
             "packets" => Links::Degraded.into(),
             "clock" => Clock::Wrong.into(),
@@ -98,12 +98,13 @@ impl Story {
             "new" => Processes::Unknown.into(),
             other => panic!("unknown family {other}"),
         };
+        let unmanaged = serde_json::json!({ "is_unmanaged": true });
         let event = FaultEvent {
             fault: family.into(),
             id: self.ops.len() as u64,
             spec: family.into(),
             action: FaultAction::Inject,
-            choice: Value::Nil,
+            choice: if family == "operator-host" { unmanaged.into() } else { Value::Nil },
             nodes: vec![node.into()],
             disturbances: [(node.into(), disturbance)].into(),
             evidence: None,
@@ -394,4 +395,12 @@ fn clients_that_cannot_connect_to_a_hanging_store_do_not_excuse_it() {
         story.assess(|run| run.verdict())
     };
     assert_eq!([2, 1].map(unconnected), [Verdict::Invalid, Verdict::Unknown]);
+}
+
+#[test]
+fn no_progress_is_due_without_the_host_of_the_operator() {
+    for (fault, stalls) in [("crash", 2), ("operator-host", 0)] {
+        let stall = |story: Story| story.inject(fault, "n1").refuse(&NODES, 20).heal().serve();
+        assert_eq!(Story::new().twice(stall).assess(|run| run.recovery.stalls().count()), stalls);
+    }
 }

@@ -101,6 +101,12 @@ pub(super) fn missed(before: &[Container], now: &[Container]) -> Vec<Event> {
     events
 }
 
+/// Returns the actions for a member whose data has not passed to its `successor`. A wipe belongs to the kill just before it.
+pub(super) fn wipe(member: String, successor: &Container) -> [OrchestratorEvent; 2] {
+    let kill = Action::Killed { member: member.clone(), cause: KillCause::Deletion, message: None };
+    [kill, Action::Wiped { member }].map(|action| action.stamped(parse_stamp(&successor.created)))
+}
+
 /// The events of one container since its last start.
 #[derive(Default)]
 pub(super) struct Life {

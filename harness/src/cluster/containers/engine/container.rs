@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use deposed_agent::member::ContainerId;
-use deposed_core::OrchestratorError;
+use deposed_core::{OrchestratorError, data_mounts};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
@@ -17,6 +17,7 @@ use crate::cluster::containers::tool::{QUERY_TIME, Tool};
 pub(crate) struct Container {
     pub(super) id: String,
     name: String,
+    pub(super) created: String,
     pub(super) state: State,
     config: Config,
     host_config: HostConfig,
@@ -76,7 +77,11 @@ struct Network {
 pub(super) struct Mount {
     /// The volume, or empty for a path of the host.
     pub(super) name: String,
+    /// The path on the host, or empty for a tmpfs.
+    source: String,
     destination: String,
+    #[serde(rename = "RW")]
+    is_writable: bool,
 }
 
 #[derive(Default, Deserialize)]
@@ -130,12 +135,11 @@ impl Container {
         volumes.map(|mount| mount.destination.clone()).collect()
     }
 
-    /// Lists its volumes, except those that were created for it alone under a random name.
-    pub(super) fn named_volumes(&self) -> impl Iterator<Item = &str> {
-        let is_random =
-            |name: &str| name.len() == 64 && name.bytes().all(|c| c.is_ascii_hexdigit());
-        let names = self.mounts.iter().map(|mount| mount.name.as_str());
-        names.filter(move |name| !name.is_empty() && !is_random(name))
+    /// Lists the paths on the host that may hold its directory `data`. If that is not known, any mount counts.
+    pub(super) fn data_sources(&self, data: Option<&str>) -> Vec<String> {
+        let mut mounts = data_mounts(&self.mounts, |mount| mount.destination.as_str(), data);
+        mounts.retain(|mount| mount.is_writable && !mount.source.is_empty());
+        mounts.into_iter().map(|mount| mount.source.clone()).collect()
     }
 
     /// Returns whether its policy is to start it again after it has exited by itself with `code`.
@@ -188,6 +192,11 @@ impl Container {
             network: holder.is_running().then(|| holder.network_settings.sandbox_key.clone()),
         }
     }
+}
+
+/// Returns whether a volume has the random name of one that was created for a single container.
+pub(super) fn is_anonymous(volume: &str) -> bool {
+    volume.len() == 64 && volume.bytes().all(|c| c.is_ascii_hexdigit())
 }
 
 pub(super) fn project_filter(project: &str) -> String {
@@ -247,6 +256,16 @@ mod tests {
         assert!(plain.matches("") && plain.matches("app, app=db"));
         assert!(!plain.matches("app=web") && !plain.matches("app,tier"));
         assert!(!with(json!({ "com.docker.compose.oneoff": "True" })).matches(""));
+    }
+
+    #[test]
+    fn data_is_on_its_innermost_mount_or_ends_with_the_container() {
+        let mounts = [("/volume", "/data"), ("", "/data/cache")]
+            .map(|(source, path)| json!({ "Source": source, "Destination": path, "RW": true }));
+        let container: Container = from_value(json!({ "Mounts": mounts })).unwrap();
+        let sources = [Some("/data/db"), Some("/data/cache"), Some("/database"), None]
+            .map(|data| container.data_sources(data).concat());
+        assert_eq!(sources, ["/volume", "", "", "/volume"]);
     }
 
     #[test]

@@ -6,6 +6,8 @@ mod endpoint;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -16,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use self::actions::{Event, Life};
 pub(super) use self::container::{Container, list};
-use self::container::{project_filter, volumes};
+use self::container::{Volume, is_anonymous, project_filter, volumes};
 pub(super) use self::endpoint::pinned_tool;
 use super::backend::{Backend, HostSighting, Sighting};
 use super::tool::{JsonStream, QUERY_TIME, Tool, last_lines};
@@ -33,6 +35,10 @@ pub(super) struct Engine {
     containers: Containers,
     host: HostSighting,
     tool: Tool,
+    /// The names of all the engine's volumes just before `up`.
+    older_volumes: OnceLock<Vec<String>>,
+    /// Whether `up` has begun and not succeeded.
+    is_half_up: AtomicBool,
 }
 
 /// The knowledge that outlasts a broken stream of events.
@@ -41,6 +47,8 @@ struct Watch {
     /// By the id of the container.
     lives: BTreeMap<String, Life>,
     listed: Vec<Container>,
+    /// The id of each member's latest container, and the [sources](Container::data_sources) of its data.
+    storage: BTreeMap<String, (String, Vec<String>)>,
     is_blind: bool,
 }
 
@@ -60,6 +68,8 @@ impl Engine {
             containers: containers.clone(),
             host: HostSighting { name: host.name.to_string(), addresses: vec![host.addr] },
             tool: tool.env("COMPOSE_PROJECT_NAME", namespace),
+            older_volumes: OnceLock::new(),
+            is_half_up: AtomicBool::new(false),
         })
     }
 
@@ -86,27 +96,60 @@ impl Engine {
         selected
     }
 
-    /// Stops the project and fails if `up` has mounted a volume from outside it. Compose takes an existing one that
+    /// Finds a mounted volume that is older than `up`, or has a name and is not among the project's `own`.
+    fn foreign_volume(&self, project: &[Container], own: &[Volume]) -> Option<String> {
+        let is_foreign = |name: &String| {
+            let is_older = self.older_volumes.get().is_some_and(|older| older.contains(name));
+            is_older || !is_anonymous(name) && own.iter().all(|volume| volume.name != *name)
+        };
+        let mut mounted = project.iter().flat_map(|one| &one.mounts).map(|mount| &mount.name);
+        mounted.find(|&name| !name.is_empty() && is_foreign(name)).cloned()
+    }
+
+    /// Stops the project if it has mounted a volume from outside it, and says so. Compose takes an existing one that
     /// has a fixed `name`, and deletes it with the rest.
-    async fn refuse_foreign_volumes(&self) -> Result<(), OrchestratorError> {
+    async fn stop_at_foreign_volume(&self) -> Result<Option<String>, OrchestratorError> {
         let project = self.project().await?;
         let own = volumes(&self.tool, &self.containers.namespace).await?;
-        let mut mounted = project.iter().flat_map(Container::named_volumes);
-        let Some(name) = mounted.find(|name| own.iter().all(|volume| volume.name != *name)) else {
-            return Ok(());
-        };
+        let Some(name) = self.foreign_volume(&project, &own) else { return Ok(None) };
         let mut stop = vec!["container", "stop"];
         stop.extend(project.iter().map(|one| one.id.as_str()));
         let stopped = self.tool.run(&stop, self.containers.timeout).await;
         let state = if stopped.is_ok() { "have been stopped" } else { "may still run" };
-        Err(OrchestratorError::new(
-            format!("use the project {}", self.containers.namespace),
-            format!(
-                "the volume {name} is not its own, so neither the test nor `down` may touch it. Its \
-                 containers {state}; take the project \
-                 down yourself without its volumes, and remove that volume's `name` or `external` from your file"
-            ),
-        ))
+        Ok(Some(format!(
+            "the volume {name} is not its own, so neither the test nor `down` may touch it. Its containers {state}; \
+             take the project down yourself without its volumes, and remove that volume's `name` or `external` \
+             from your file"
+        )))
+    }
+
+    /// Finds a named volume outside the project that no container keeps from being deleted.
+    async fn unused_foreign_volume(&self) -> Result<Option<String>, OrchestratorError> {
+        let own = volumes(&self.tool, &self.containers.namespace).await?;
+        let query = ["volume", "ls", "--quiet", "--filter=dangling=true"];
+        let unused = self.tool.run(&query, QUERY_TIME).await?;
+        let mut named = unused.split_whitespace().filter(|name| !is_anonymous(name));
+        Ok(named.find(|name| own.iter().all(|volume| volume.name != *name)).map(String::from))
+    }
+
+    /// Reports the members whose new container lacks the data of the last. A removal alone does not tell, since
+    /// Compose may hand an anonymous volume on.
+    fn report_wipes(&self, watch: &mut Watch, tracker: &Tracker) {
+        let placements = tracker.placements.borrow().clone();
+        for (member, placement) in placements {
+            let present = watch.listed.iter().find(|one| self.id(&one.id) == placement.container);
+            let Some(present) = present else { continue };
+            let sources = present.data_sources(tracker.data.get(&member).map(String::as_str));
+            let last = watch.storage.insert(member.clone(), (present.id.clone(), sources.clone()));
+            if let Some((id, before)) = last
+                && id != present.id
+                && !before.iter().any(|source| sources.contains(source))
+            {
+                for action in actions::wipe(member, present) {
+                    tracker.report(action);
+                }
+            }
+        }
     }
 
     /// Follows the project until the engine fails to answer.
@@ -141,6 +184,7 @@ impl Engine {
     /// Tells the tracker of the listed containers, and of the events that have led there.
     fn publish(&self, events: &[Event], watch: &mut Watch, tracker: &Tracker) {
         tracker.update(&self.members_of(&watch.listed));
+        self.report_wipes(watch, tracker);
         for event in events {
             let Some(member) = tracker.member_of(&self.id(&event.id)) else { continue };
             let container = watch.listed.iter().find(|one| one.id == event.id);
@@ -181,14 +225,35 @@ impl Backend for Engine {
         script: &str,
         within: Duration,
     ) -> Result<String, OrchestratorError> {
-        if self.containers.down.as_deref() == Some(script) {
-            self.refuse_foreign_volumes().await?;
+        if self.containers.up.as_deref() != Some(script) {
+            return self.tool.script(key, script, within).await;
         }
+        let older = self.tool.run(&["volume", "ls", "--quiet"], QUERY_TIME).await?;
+        self.older_volumes.get_or_init(|| older.split_whitespace().map(String::from).collect());
+        self.is_half_up.store(true, Ordering::Relaxed);
         let output = self.tool.script(key, script, within).await;
-        if self.containers.up.as_deref() == Some(script) {
-            self.refuse_foreign_volumes().await?;
+        self.is_half_up.store(output.is_err(), Ordering::Relaxed);
+        if let Some(reason) = self.stop_at_foreign_volume().await? {
+            let attempted = format!("use the project {}", self.containers.namespace);
+            return Err(OrchestratorError::new(attempted, reason));
         }
         output
+    }
+
+    /// Only the containers show which volumes `down` names, so a missing one may hide a foreign volume.
+    async fn risk_of_down(&self) -> Result<Option<String>, OrchestratorError> {
+        if let Some(reason) = self.stop_at_foreign_volume().await? {
+            return Ok(Some(reason));
+        }
+        let has_all_members = self.members().await?.len() >= self.containers.members.len();
+        if has_all_members && !self.is_half_up.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
+        let Some(name) = self.unused_foreign_volume().await? else { return Ok(None) };
+        Ok(Some(format!(
+            "the project is incomplete, so it may name a volume from outside it, such as {name}; check that it \
+             does not, and take it down yourself"
+        )))
     }
 
     async fn operators(&self) -> Result<Vec<Sighting>, OrchestratorError> {

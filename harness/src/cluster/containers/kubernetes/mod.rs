@@ -1,7 +1,7 @@
 //! Kubernetes, through kubectl.
 
 mod actions;
-mod objects;
+pub(super) mod objects;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};

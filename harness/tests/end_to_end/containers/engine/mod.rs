@@ -54,6 +54,18 @@ fn serializable_reads_are_stale() {
 
 #[test]
 #[ignore = "starts Docker"]
+fn data_passes_its_control_only_where_the_writes_arrive() {
+    let sandbox = project("docker");
+    sandbox
+        .run("doctor system.toml --step data")
+        .exits(0)
+        .prints(&["a write has arrived in /data/"]);
+    sandbox.write("wrong.toml", &include_str!("system.toml").replace("\"/data\"", "'/etc'"));
+    sandbox.run("doctor wrong.toml --step data").exits(3).prints(&["a write was not found"]);
+}
+
+#[test]
+#[ignore = "starts Docker"]
 fn a_running_project_is_described_and_attached_to_but_never_taken_down() {
     let sandbox = project("docker");
     let lab = DetachedLab::with_flags(&sandbox, "engine", "--for system.toml");
@@ -84,6 +96,12 @@ fn a_running_project_is_described_and_attached_to_but_never_taken_down() {
     sandbox.write("other.toml", &include_str!("system.toml").replace("\"store\"", "'other'"));
     lab.run("run other.toml").prints(&["store_data1 is not its own"]);
     lab.shell("docker volume inspect store_data1; [ $(docker ps --quiet | wc -l) = 0 ]").exits(0);
+    // An `up` that fails may leave no container to show that.
+    lab.shell("docker-compose -p other down").exits(0);
+    let failing = include_str!("system.toml").replace("--detach", "--no-start dashboard; false");
+    sandbox.write("third.toml", &failing.replace("\"store\"", "'third'"));
+    lab.run("run third.toml");
+    lab.shell("docker volume inspect store_data1 third_data2").exits(0);
 }
 
 #[test]

@@ -66,5 +66,4 @@ spec:
           volumeMounts:
             - {name: usr, mountPath: /usr, readOnly: true}
             - {name: programs, mountPath: /programs}
-            # Faults may damage only a directory that is as new as the run.
-            - {name: data, mountPath: /data, subPath: kv}
+            - {name: data, mountPath: /data}

@@ -29,6 +29,15 @@ fn a_member_that_fails_its_probe_in_a_pause_has_not_crashed() {
 }
 
 #[test]
+#[ignore = "starts Kubernetes"]
+fn a_volume_of_the_runs_own_lab_takes_disk_faults() {
+    let sandbox = Sandbox::new();
+    let faults = "--workload register --faults slow-disk:100ms:primaries --time 15s";
+    sandbox.run(&format!("run {STORE} --set lease=true {faults}")).exits(0);
+    sandbox.assert_proven_and_healed(&["slow-disk"]);
+}
+
+#[test]
 #[ignore = "a whole validation under Kubernetes"]
 fn a_validation_convicts_the_operator() {
     let sandbox = Sandbox::new();

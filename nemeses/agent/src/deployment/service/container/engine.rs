@@ -35,15 +35,15 @@ impl<'a> Engine<'a> {
 
     /// Podman starts a container as its own descendant. That must inherit neither the member's former network
     /// nor the watchdog's protection from the OOM killer.
-    fn run(&self, verb: &str) -> Result<String> {
+    fn run(&self, verb: &str, operand: &str) -> Result<String> {
         let script = r#"echo 0 2>/dev/null >/proc/self/oom_score_adj; exec "$0" container "$@""#;
-        let arguments = ["-c", script, &self.program.to_string_lossy(), verb, self.id];
+        let arguments = ["-c", script, &self.program.to_string_lossy(), verb, operand];
         in_host_network(|| Tool::new("sh").args(arguments).run())
             .map_err(|error| self.container.error(verb, error.reason))
     }
 
     pub(super) fn inspect(&self) -> Result<Value> {
-        let parsed = serde_json::from_str(&self.run("inspect")?);
+        let parsed = serde_json::from_str(&self.run("inspect", self.id)?);
         parsed
             .map(|[details]: [Value; 1]| details)
             .map_err(|error| self.container.error("inspect", error))
@@ -62,20 +62,26 @@ impl<'a> Engine<'a> {
         Ok(())
     }
 
+    /// Returns whether the engine answers, and does not list the container.
+    fn is_removed(&self) -> bool {
+        let Ok(short_ids) = self.run("ls", "-aq") else { return false };
+        !short_ids.split_whitespace().any(|short| self.id.starts_with(short))
+    }
+
     /// Starts the container, unless it runs, its restart policy is at work, or it has been removed.
     pub(super) fn start(&self) -> Result<()> {
         let deadline = Instant::now() + NOTICE_TIME;
         let mut outcome = Ok(());
         while self.container.main().is_none() {
-            let Ok(details) = self.inspect() else { break };
-            if details["State"]["Restarting"] == true {
-                break;
-            }
-            if has_ended(&details) {
-                outcome = self.run("start").map(drop);
-                if outcome.is_ok() {
-                    break;
-                }
+            match self.inspect() {
+                Ok(details) if details["State"]["Restarting"] == true => break,
+                Ok(details) if has_ended(&details) => match self.run("start", self.id) {
+                    Ok(_) => break,
+                    Err(error) => outcome = Err(error),
+                },
+                Ok(_) => {}
+                Err(_) if self.is_removed() => break,
+                Err(error) => outcome = Err(error),
             }
             if Instant::now() > deadline {
                 return outcome;
