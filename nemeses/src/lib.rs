@@ -21,6 +21,7 @@ mod footprint;
 mod kind;
 mod kubernetes;
 mod machine;
+mod managers;
 mod members;
 mod membership;
 mod memo;

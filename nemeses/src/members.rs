@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use deposed_agent::network::ListInterfaces;
 use deposed_core::{
@@ -16,12 +15,10 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::Result;
-use crate::kubernetes::{ApiServer, is_kubernetes, operator_nodes};
+use crate::kubernetes::{ApiServer, is_kubernetes};
 
 /// The programs that carry an agent's channel without Kubernetes.
 const DIRECT_PROGRAMS: [&str; 6] = ["docker", "podman", "nsenter", "lxc", "incus", "ssh"];
-/// The time for which a fault waits to learn what else runs on its hosts.
-const SURVEY_TIME: Duration = Duration::from_secs(5);
 
 pub(crate) fn orchestrator(cx: &FaultContext) -> Result<&Arc<dyn Orchestrator>> {
     cx.cluster
@@ -156,75 +153,26 @@ async fn ensure_allowed_on_members(
     }
     // The power or the links of these members are those of their hosts.
     ensure_consent(orchestrator, Consent::Hosts)?;
-    if !orchestrator.allows(Consent::ControlPlane) && has_api_server(orchestrator, &hosts).await? {
+    if !orchestrator.allows(Consent::ControlPlane)
+        && is_kubernetes(orchestrator)
+        && has_api_server(orchestrator, &ApiServer::find(orchestrator).await?, &hosts).await?
+    {
         return ensure_consent(orchestrator, Consent::ControlPlane);
     }
     ensure_direct_channels(orchestrator)
 }
 
-/// Returns whether an effect on a member puts everything on its host out of action.
-pub(crate) fn takes_host(effect: Disturbance) -> bool {
-    effect.control_plane == ControlPlane::HostCutOff || effect.processes == Processes::PoweredOff
-}
-
-/// Returns whether a fault on the hosts of some members may leave nobody to carry out a failover. `effects` are those
-/// of all active faults, including this one.
-pub(crate) async fn is_left_unmanaged(
-    cx: &FaultContext,
-    members: &[String],
-    effects: &[(String, Disturbance)],
-) -> bool {
-    let Some(orchestrator) = cx.cluster.orchestrator().map(Arc::as_ref) else { return false };
-    if !is_kubernetes(orchestrator) {
-        return false;
-    }
-    match tokio::time::timeout(SURVEY_TIME, loses_manager(orchestrator, members, effects)).await {
-        Ok(Ok(is_lost)) => is_lost,
-        failure => {
-            tracing::warn!(
-                ?failure,
-                "cannot tell where the operator runs, so progress is not judged"
-            );
-            true
-        }
-    }
-}
-
-async fn loses_manager(
+pub(crate) async fn has_api_server(
     orchestrator: &dyn Orchestrator,
-    members: &[String],
-    effects: &[(String, Disturbance)],
+    api: &ApiServer,
+    hosts: &[String],
 ) -> Result<bool> {
-    // No other fault is admitted on the host of an API server.
-    let may_hit_api = orchestrator.allows(Consent::ControlPlane)
-        && effects.iter().any(|(_, effect)| effect.processes == Processes::PoweredOff);
-    if may_hit_api && has_api_server(orchestrator, &hosts_of(orchestrator, members)).await? {
-        return Ok(true);
-    }
-    let Some(operator) = &orchestrator.containers().operator else { return Ok(false) };
-    let mut spared = operator_nodes(orchestrator, operator).await?;
-    for (member, effect) in effects {
-        if takes_host(*effect)
-            && let Some(placement) = orchestrator.placement(member)
-            && let Some(node) = orchestrator.name_of_host(&placement.host)
-        {
-            spared.remove(&node);
-        }
-    }
-    Ok(spared.is_empty())
-}
-
-async fn has_api_server(orchestrator: &dyn Orchestrator, hosts: &[String]) -> Result<bool> {
-    if !is_kubernetes(orchestrator) {
-        return Ok(false);
-    }
-    let api = ApiServer::find(orchestrator).await?.endpoints;
     for host in hosts.iter().filter_map(|host| orchestrator.hosts().remote(host)) {
         let interfaces = host.ask(ListInterfaces).await?;
         if interfaces
             .iter()
             .flat_map(|one| &one.addresses)
-            .any(|ip| api.iter().any(|endpoint| endpoint.ip() == *ip))
+            .any(|ip| api.endpoints.iter().any(|endpoint| endpoint.ip() == *ip))
         {
             return Ok(true);
         }

@@ -12,6 +12,12 @@ pub(crate) fn leaves_unmanaged(fault: &Injection) -> bool {
     fault.choice.get(Containers::UNMANAGED_PARAMETER).is_some()
 }
 
+/// Returns the time up to which a cut that ended with its member was seen not to leak.
+pub(crate) fn leak_free_until(fault: &Injection) -> Option<u64> {
+    let length = fault.evidence.as_ref()?.figures.get(Containers::LEAK_FREE_FIGURE)?;
+    Some(fault.applied?.time + length.as_int()?.unsigned_abs())
+}
+
 /// Returns the error with which the start of a container has failed after a fault, if one has.
 pub(crate) fn why_not_started(fault: &Injection) -> Option<&str> {
     let figures = &fault.healing.as_ref()?.figures;

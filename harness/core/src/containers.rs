@@ -48,6 +48,9 @@ impl Containers {
     pub const TIMEOUT: Duration = Duration::from_secs(300);
     /// The parameter of an injection whose hosts may have had an API server, or the last of the operator.
     pub const UNMANAGED_PARAMETER: &str = "is_unmanaged";
+    /// The figure of a cut that ended with its member: the nanoseconds from its first evidence to the last look
+    /// that found no leak.
+    pub const LEAK_FREE_FIGURE: &str = "leak_free_ns";
     /// The figure by which the healing of a member gives the reason why its container could not be started.
     pub const NOT_STARTED_FIGURE: &str = "not_started";
 

@@ -130,6 +130,9 @@ pub struct SystemPlan {
     /// Derived: whether the clients leave their driver's own retries and failover on.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_client_retries: bool,
+    /// Derived: whether even a single write may leave a lock behind when its client's host is cut off.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub writes_may_strand_locks: bool,
     /// Derived: the kinds of fault that the store's manual rules out, each with the reason.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub declined_faults: BTreeMap<String, String>,

@@ -337,6 +337,8 @@ pub struct SystemInfo {
     pub client_package: Option<crate::Package>,
     /// Whether the clients leave their driver's own retries and failover on.
     pub has_client_retries: bool,
+    /// Whether even a single write may leave a lock behind when its client's host is cut off.
+    pub writes_may_strand_locks: bool,
     /// The kinds of fault that the store's manual rules out, each with the reason.
     pub declined_faults: BTreeMap<String, String>,
     /// The user's files that are copied to the nodes, which may be the store itself.

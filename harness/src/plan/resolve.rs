@@ -258,6 +258,7 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     plan.system.name = system.name().to_owned();
     plan.system.failover_time = system.info().failover_time;
     plan.system.has_client_retries = system.info().has_client_retries;
+    plan.system.writes_may_strand_locks = system.info().writes_may_strand_locks;
     plan.system.declined_faults = declined_faults(&*system, registry);
     plan.system.recover_after =
         system.recovery_procedure().map(|procedure| procedure.occasions().to_vec());

@@ -14,6 +14,7 @@ use super::restart::LOCK_POLL_INTERVAL;
 use super::timing::Timing;
 use crate::Result;
 use crate::kind::{FaultArgs, NemesisKind};
+use crate::managers::Managers;
 use crate::network::StandingDelays;
 use crate::shared::SharedState;
 
@@ -24,6 +25,7 @@ pub(crate) struct Coordinator {
     pub(super) timing: Timing,
     pub(super) locks: TargetLocks,
     pub(super) operator: Operator,
+    pub(super) managers: Managers,
     standing_delays: OnceLock<StandingDelays>,
     /// The first loss of those that a reboot has since covered up.
     lapse: OnceLock<String>,
@@ -39,6 +41,7 @@ impl Coordinator {
             shared,
             timing,
             locks,
+            managers: Managers::default(),
             standing_delays: OnceLock::new(),
             lapse: OnceLock::new(),
             next_id: 1.into(),

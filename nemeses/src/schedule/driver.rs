@@ -21,7 +21,6 @@ use super::replacement::StruckContainers;
 use super::restart::{Restart, restart};
 use crate::Result;
 use crate::evidence::on_nodes;
-use crate::members::{is_left_unmanaged, takes_host};
 use crate::membership::has_failed_to_join;
 
 pub(super) const TRIGGER_POLL_INTERVAL: Duration = Duration::from_millis(25);
@@ -44,6 +43,8 @@ pub(super) struct Driver<'a> {
     pub(super) place: Option<Place>,
     /// The replicas that are without their data once it has struck, if it takes any.
     pub(super) losses: Option<Losses>,
+    /// Whether it may leave nobody to carry out a failover.
+    pub(super) leaves_unmanaged: bool,
     pub(super) struck: StruckContainers,
     history_closed: bool,
     /// The latest evidence for the current injection.
@@ -67,6 +68,7 @@ impl<'a> Driver<'a> {
             stop,
             place: None,
             losses: None,
+            leaves_unmanaged: false,
             struck: StruckContainers::default(),
             history_closed: false,
             evidence: None,
@@ -86,11 +88,8 @@ impl<'a> Driver<'a> {
             self.fault.kind.name.replace(|c: char| !c.is_ascii_alphanumeric(), "-")
         );
         let mut parameters = choice.parameters.clone();
-        if self.place.is_some() && takes_host(self.fault.footprint().effect) {
-            let effects = self.run.locks.effects(false);
-            if is_left_unmanaged(&self.run.cx, &choice.nodes, &effects).await {
-                set_field(&mut parameters, Containers::UNMANAGED_PARAMETER, true);
-            }
+        if self.leaves_unmanaged {
+            set_field(&mut parameters, Containers::UNMANAGED_PARAMETER, true);
         }
         let disturbances = self.disturbances(choice);
         let event = FaultEvent { disturbances, ..self.event(id, &choice.nodes, parameters) };
@@ -402,7 +401,7 @@ pub(super) fn not_applied(error: &FaultError) -> Evidence {
 }
 
 /// Sets a field, first wrapping any value from a custom nemesis that is not an object.
-fn set_field(object: &mut Value, key: &str, value: impl Into<Value>) {
+pub(super) fn set_field(object: &mut Value, key: &str, value: impl Into<Value>) {
     if !object.is_object() && !object.is_null() {
         *object = json!({ "value": object.take() });
     }

@@ -7,7 +7,7 @@ use deposed_agent::deployment::ListMemberProcesses;
 use deposed_agent::{FaultRequest, ListFaults, Process};
 use deposed_core::{Choice, FaultContext, FaultFamily, Placement, Remote};
 use deposed_history::disturbance::{ControlPlane, Links};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::fault::Fault;
 use crate::members::placement;
@@ -29,6 +29,15 @@ struct Struck {
     needs_network: bool,
     /// The main process, if the fault ends with that.
     process: Option<Process>,
+}
+
+/// The results of the looks for a leak so far.
+#[derive(Default)]
+pub(super) struct LeakWatch {
+    /// The first leak.
+    pub(super) leak: Option<String>,
+    /// The time up to the last look that succeeded and found none.
+    pub(super) leak_free: Duration,
 }
 
 impl StruckContainers {
@@ -89,23 +98,30 @@ impl StruckContainers {
         std::future::pending().await
     }
 
-    /// Looks for a leak while the containers are still there to show it, and notes the first. It never returns.
+    /// Looks for a leak while the containers are still there to show it. It never returns.
     pub(super) async fn watch_for_leak(
         &self,
         cx: &FaultContext,
         fault: &mut Fault,
         choice: &Choice,
-        leak: &mut Option<String>,
+        watch: &mut LeakWatch,
     ) {
+        let began = Instant::now();
         let mut is_suspected = false;
-        while !self.0.is_empty() && leak.is_none() {
+        while !self.0.is_empty() && watch.leak.is_none() {
             sleep(if is_suspected { POLL_INTERVAL } else { LEAK_INTERVAL }).await;
-            let seen = fault.nemesis.look_for_leak(cx, choice).await.unwrap_or_default();
-            // A connection that is just closing can pass for a leak once, and a successor's traffic is none.
-            if is_suspected && self.loss(cx).await.is_none() {
-                leak.clone_from(&seen);
+            let elapsed = began.elapsed();
+            let Ok(seen) = fault.nemesis.look_for_leak(cx, choice).await else { continue };
+            // A successor says nothing about the cut.
+            if self.loss(cx).await.is_some() {
+                break;
             }
-            is_suspected = seen.is_some();
+            match seen {
+                None => (watch.leak_free, is_suspected) = (elapsed, false),
+                // A connection that is just closing can pass for a leak once.
+                Some(_) if !is_suspected => is_suspected = true,
+                Some(leak) => watch.leak = Some(leak),
+            }
         }
         std::future::pending().await
     }

@@ -4,6 +4,7 @@ use deposed_core::Function;
 use deposed_history::disturbance::Processes;
 use deposed_history::{Call, Effect, Failover, History, Injection, Server};
 
+use crate::orchestration::leak_free_until;
 use crate::route::{SERVICE, presumed_server};
 use crate::service::steps;
 use crate::{Interval, is_progress, is_write, split};
@@ -105,8 +106,8 @@ pub(crate) fn writes_through_successor(
 
 /// Returns the time for which a fault was in effect, if it is proven and held the old leader during a failover.
 fn old_leader_held(change: &Failover, fault: &Injection) -> Option<Interval> {
-    let held =
-        Interval { from: fault.applied?.time, to: fault.heal.map_or(u64::MAX, |heal| heal.time) };
+    let end = leak_free_until(fault).or(fault.heal.map(|heal| heal.time));
+    let held = Interval { from: fault.applied?.time, to: end.unwrap_or(u64::MAX) };
     let hit_old_leader =
         fault.effect() == Effect::Proven && fault.nodes.contains(&change.from.node);
     let spans_takeover = fault.begin.time <= change.time && change.earliest <= held.to;

@@ -13,8 +13,8 @@ use crate::text::{duration, list, titles};
 
 pub(crate) const CLIENT_RETRIES: &str = "The driver's own retries and failover were on, so the result is about the \
     store and the driver together.";
-pub(crate) const THROUGH_SERVICE: &str = "Clients went through the Service, so they tested only the members to which it led, \
-    unless their reads bypass it. An operation's node is the member on whose host its client stood, which need not have served it.";
+pub(crate) const THROUGH_SERVICE: &str = "Clients that went through the Service tested only the members to which it led, \
+    unless their reads bypass it. The node of such an operation is the member on whose host its client stood, which need not have served it.";
 const REGULAR_READS: &str = "Reads are only regular: each sees every write that had been acknowledged, but two \
     may disagree about an unfinished write, or about the order of overlapping ones.";
 

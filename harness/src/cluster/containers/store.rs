@@ -185,7 +185,13 @@ impl Store {
         Err(OrchestratorError::new("`containers.down` was not run", reason))
     }
 
-    /// Waits until exactly the members run and their Service exists, and returns its addresses.
+    /// Returns whether the description names an operator that does not run. Every fault on a host would seem to take it out.
+    async fn lacks_operator(&self) -> Result<bool, OrchestratorError> {
+        let is_running = self.backend.operators().await?.iter().any(|one| one.is_running);
+        Ok(self.containers.operator.is_some() && !is_running)
+    }
+
+    /// Waits until exactly the members and their operator run and their Service exists, and returns its addresses.
     async fn await_members(&self) -> Result<BTreeMap<u16, SocketAddr>, OrchestratorError> {
         let limit =
             if self.containers.up.is_some() { self.containers.timeout } else { ATTACH_TIME };
@@ -194,6 +200,9 @@ impl Store {
             self.tracker.stray.borrow().clone().map_or(Ok(()), Err)?;
             let problem = match self.tracker.mismatch() {
                 Some(mismatch) => format!("{mismatch}; check `selector` and `members`"),
+                None if self.lacks_operator().await? => {
+                    "their operator is not running; check the `selector` and `namespace` of `operator`".into()
+                }
                 None => match self.backend.service_addresses().await? {
                     Some(addresses) => return Ok(addresses),
                     None => "their Service does not exist; check `service`".into(),

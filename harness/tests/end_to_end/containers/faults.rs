@@ -214,7 +214,7 @@ fn a_fault_counts_only_while_it_has_its_member_and_does_not_leak() {
     let lab = lab_with_store(&sandbox, "replaced");
     let experiment = |fault| {
         let deletion = "delete-pod:kv-0";
-        json!({ "strike": [{ "wait": "writes:10" }, { "inject": fault }, { "inject": deletion }, { "wait": format!("done:{deletion}") }] })
+        json!({ "strike": [{ "wait": "writes:10" }, { "inject": fault }, { "wait": "8s" }, { "inject": deletion }, { "wait": format!("done:{deletion}") }] })
     };
     let faults = ["partition:kv-0", "pause:kv-0", "clock:jump=400ms:kv-0", "kill:kv-0"];
     lab.run(&format!("{RUN} --scenario {}", json!({ "experiments": faults.map(experiment) })))
@@ -225,6 +225,7 @@ fn a_fault_counts_only_while_it_has_its_member_and_does_not_leak() {
         ended.iter().all(|hold| hold["summary"].as_str().unwrap().contains("it ended when kv-0")),
         "{ended:?}"
     );
+    assert!(ended[0]["figures"]["leak_free_ns"].as_u64() > Some(0), "{ended:?}");
 
     lab.shell(&format!(
         "{KUBECTL} expose pod kv-1 --port 80 --target-port 7000 --cluster-ip 10.96.0.77 --selector statefulset.kubernetes.io/pod-name=kv-1"

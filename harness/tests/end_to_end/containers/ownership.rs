@@ -83,6 +83,8 @@ fn a_users_own_store_can_be_attached_to_and_is_never_taken_down() {
 
     describe(&sandbox, "app=db", None);
     run(&lab, "").exits(0);
+    describe(&sandbox, "app=db'\noperator.selector = 'app=misspelt", None);
+    run(&lab, "").prints(&["their operator is not running"]);
     assert_eq!(objects(&lab), before);
     assert_hosts_are_clean(&lab);
 

@@ -1,10 +1,12 @@
 //! The task that carries out one injection, from choosing nodes to restarting
 //! them, and the handle by which the sequencer controls it.
 
+use std::time::Duration;
+
 use deposed_core::scenario::{Place, Role, StepResult};
 use deposed_core::{
-    Choice, ClusterView, Effect, EventSender, Evidence, FaultContext, FaultError, FaultFamily,
-    FaultSpec, Primary, Stop, Target,
+    Choice, ClusterView, Containers, Effect, EventSender, Evidence, FaultContext, FaultError,
+    FaultFamily, FaultSpec, Primary, Stop, Target,
 };
 use deposed_history::{Disturbance, FaultAction, FaultEvent};
 use rand_chacha::ChaCha8Rng;
@@ -13,9 +15,11 @@ use tokio::time::{Instant, sleep};
 
 use crate::Result;
 use crate::footprint::Footprint;
+use crate::members::ensure_allowed;
 use crate::schedule::coordinator::Coordinator;
-use crate::schedule::driver::{Driver, TRIGGER_POLL_INTERVAL, conclude, not_applied};
+use crate::schedule::driver::{Driver, TRIGGER_POLL_INTERVAL, conclude, not_applied, set_field};
 use crate::schedule::fault::Fault;
+use crate::schedule::replacement::LeakWatch;
 
 /// The stages of an injection, in order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -276,9 +280,13 @@ pub(super) async fn choose(
     rng: &mut ChaCha8Rng,
     may_probe: bool,
 ) -> Result<Choice> {
-    crate::members::ensure_allowed(&driver.run.cx, driver.fault.kind.disturbance).await?;
+    ensure_allowed(&driver.run.cx, driver.fault.kind.disturbance).await?;
     let choice = driver.fault.nemesis.choose(view, rng)?;
     driver.losses = super::losses::admit(driver, &choice, may_probe).await?;
+    let (run, effect) = (driver.run, driver.fault.footprint().effect);
+    let active = run.locks.effects(false);
+    driver.leaves_unmanaged =
+        run.managers.are_lost(&run.cx, &choice.nodes, effect, &active).await?;
     if !driver.run.locks.try_nest(driver.index, driver.fault.footprint(), &choice.nodes) {
         let nodes = choice.nodes.join(" ");
         return Err(FaultError::NoTarget(format!("it conflicts with an active fault on {nodes}")));
@@ -369,33 +377,28 @@ impl AnnouncedInjection<'_> {
         }
         link.progress.send_modify(|progress| progress.active_since = Some(Instant::now()));
         link.enter(Stage::Active);
-        let mut leak = None;
+        let mut looks = LeakWatch::default();
         tokio::select! {
             () = link.ended() => {}
             () = driver.struck.until_lost(&run.cx) => {}
-            () = driver.struck.watch_for_leak(&run.cx, driver.fault, choice, &mut leak) => {}
+            () = driver.struck.watch_for_leak(&run.cx, driver.fault, choice, &mut looks) => {}
         }
-        if let Some(leak) = leak.filter(|_| applied.is_ok()) {
+        if let Some(leak) = looks.leak.filter(|_| applied.is_ok()) {
             let evidence = Evidence::new(Effect::Indeterminate, leak);
             driver.record(event, FaultAction::Hold, Some(evidence)).await;
             return effect;
         }
-        if record_loss(driver, event).await {
+        if record_loss(driver, event, looks.leak_free).await {
             return effect;
         }
         // Another fault on the same nodes may have removed what the evidence rests on.
         let undisturbed = nested == run.locks.nested_within(driver.index);
         // The evidence of a storm is all that has happened in it.
         let is_storm = driver.fault.kind.family() == FaultFamily::Storm;
-        // Among containers a cut may begin to leak, and a paused operator may be replaced.
-        let may_lapse = run.cx.cluster.orchestrator().is_some()
-            && matches!(
-                driver.fault.kind.family(),
-                FaultFamily::Partition | FaultFamily::ControlPlane
-            );
+        let may_lapse = may_lapse(driver);
         if applied.is_ok() && (undisturbed || is_storm || may_lapse || effect != Effect::Proven) {
             let evidence = conclude(driver.fault.nemesis.verify(&run.cx, choice, name).await);
-            if record_loss(driver, event).await {
+            if record_loss(driver, event, looks.leak_free).await {
                 return effect;
             }
             // So may a store that has given up because of the fault. The first evidence then stands.
@@ -490,11 +493,21 @@ impl AnnouncedInjection<'_> {
     }
 }
 
-/// Records that a fault has ended with one of its members, and returns whether it has. The first evidence then stands.
-async fn record_loss(driver: &mut Driver<'_>, event: &FaultEvent) -> bool {
+/// Among containers a cut may begin to leak, and a paused operator may be replaced.
+fn may_lapse(driver: &Driver<'_>) -> bool {
+    driver.run.cx.cluster.orchestrator().is_some()
+        && matches!(driver.fault.kind.family(), FaultFamily::Partition | FaultFamily::ControlPlane)
+}
+
+/// Records that a fault has ended with one of its members, and returns whether it has. The first evidence then stands,
+/// for the time in which it was `leak_free`.
+async fn record_loss(driver: &mut Driver<'_>, event: &FaultEvent, leak_free: Duration) -> bool {
     let loss = driver.struck.loss(&driver.run.cx).await;
     let Some((loss, mut evidence)) = loss.zip(driver.evidence.clone()) else { return false };
     evidence.summary += &format!("; it ended when {loss}");
+    if may_lapse(driver) {
+        set_field(&mut evidence.figures, Containers::LEAK_FREE_FIGURE, leak_free.as_nanos() as u64);
+    }
     driver.record(event, FaultAction::Hold, Some(evidence)).await;
     true
 }

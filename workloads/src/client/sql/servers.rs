@@ -75,8 +75,6 @@ pub(super) struct Session {
     /// The server's answer to `primary_query`, if the description has one.
     role: Option<Role>,
     expires: Option<Instant>,
-    /// Whether a statement outside a transaction is known to commit.
-    pub(super) has_autocommit: bool,
 }
 
 /// A server's role when a session began. It holds for the session, since a demotion closes connections.
@@ -163,7 +161,6 @@ impl<P: Protocol> Servers<P> {
             certain_errors: Arc::clone(&self.certain_errors),
             role: None,
             expires: (addr != self.own).then(|| Instant::now() + REMOTE_LIFETIME),
-            has_autocommit: P::AUTOCOMMIT.is_none(),
         };
         for statement in statements(&self.on_connect) {
             session.execute(statement).await?;
@@ -262,8 +259,15 @@ impl<P: Protocol> Driver for Servers<P> {
             Destination::Replica => self.find_standby().await?,
         };
         // Otherwise a single write would never commit, and single reads would share one snapshot.
-        if let Some(statement) = P::AUTOCOMMIT {
-            session.has_autocommit = session.execute(statement).await.is_ok();
+        if let Some(statement) = P::AUTOCOMMIT
+            && let Err(error) = session.execute(statement).await
+            && self.tables.uses_autocommit()
+        {
+            if !session.is_usable() {
+                return Err(error);
+            }
+            let advice = "a server without it needs the setting `short_locks = \"false\"`";
+            return Err(DriverError::Rejected(format!("`{statement}`: {error}; {advice}")));
         }
         // Only a session with another node can be cut off.
         if self.tables.needs_short_locks && session.expires.is_some() {

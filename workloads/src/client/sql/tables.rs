@@ -62,6 +62,11 @@ impl Tables {
         })
     }
 
+    /// Returns whether single writes are sent outside a transaction.
+    pub(super) const fn uses_autocommit(&self) -> bool {
+        self.needs_short_locks && self.has_usual_writes
+    }
+
     fn of_list(&self, key: i64) -> String {
         format!("{}_{}", self.main, key.rem_euclid(LIST_TABLES))
     }
@@ -129,8 +134,7 @@ impl Connection for TableConnection {
         attempt: &mut Attempt,
     ) -> Result<Value, ClientError> {
         let Self { tables, session, used_index } = self;
-        let uses_autocommit =
-            tables.needs_short_locks && tables.has_usual_writes && session.has_autocommit;
+        let uses_autocommit = tables.uses_autocommit();
         let mut sql = Statements { tables, session, attempt, used_index, is_in_transaction: false };
         match ClientOperation::parse(op)? {
             read if read.is_single_read() => sql.apply(op).await,

@@ -95,6 +95,15 @@ pub(super) fn supports(file: &SystemFile, extra: &[ClientKind]) -> OpSet {
     operations
 }
 
+/// Returns whether a client is known to send single writes outside a transaction. Nothing is known of the user's own.
+pub(super) fn writes_in_one_request(file: &SystemFile, client: &ClientSpec) -> bool {
+    let is_bundled = Kind::of(file, &[]).is_some();
+    let has_long_locks = client.settings.get("short_locks").is_some_and(|value| value != "true");
+    let has_own_statements =
+        ["begin", "upsert"].iter().any(|&key| client.settings.contains_key(key));
+    is_bundled && !has_long_locks && !has_own_statements
+}
+
 /// Renders the client, or returns `None` after recording an error. `log` is the file for the
 /// standard error of a client program that runs on the node.
 pub(super) fn render(

@@ -129,6 +129,8 @@ pub fn load_source(
     let mut retries =
         configs.iter().filter_map(|config| config.client.settings.get(RETRIES_SETTING));
     summary.info.has_client_retries = retries.any(|value| value == "true");
+    summary.info.writes_may_strand_locks = file.containers.is_some()
+        && !configs.iter().all(|config| client::writes_in_one_request(&file, &config.client));
     let files = configs.iter().flat_map(|config| &config.files).filter(|_| source.dir.is_some());
     summary.info.uploads.extend(files.filter_map(|file| match &file.contents {
         Contents::Upload(from) => Some(from.clone()),

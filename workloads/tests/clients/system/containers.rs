@@ -69,6 +69,21 @@ fn whatever_cannot_work_in_containers_is_refused() {
     }
 }
 
+#[cfg(feature = "postgres")]
+#[test]
+fn any_write_may_strand_a_lock_unless_the_client_is_known_to_send_it_alone() {
+    let sql = "kind = 'postgres'\nsettings.database = 'd'\nsettings.user = 'u'";
+    for (client, expected) in [
+        ("run = ['client']".to_owned(), true),
+        (sql.to_owned(), false),
+        (format!("{sql}\nsettings.short_locks = 'false'"), true),
+        (format!("{sql}\nsettings.begin = 'BEGIN'"), true),
+    ] {
+        let system = load(&STORE.replace("run = ['client']", &client), "").unwrap();
+        assert_eq!(system.info().writes_may_strand_locks, expected, "{client}");
+    }
+}
+
 #[cfg(feature = "redis")]
 #[tokio::test]
 async fn clients_go_to_the_service_and_status_queries_to_the_member() {

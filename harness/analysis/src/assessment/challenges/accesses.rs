@@ -211,7 +211,7 @@ impl<'a> Accesses<'a> {
         let counts = match window.state {
             State::Serving | State::InStorm => access.succeeded(),
             // Silence is the right answer of a node that cannot ask its peers.
-            State::CutOff => was_sent && time.from <= back,
+            State::CutOff => was_sent && time.from <= window.during.to,
             // The node learns what it has missed within moments, so only a waiting request counts.
             State::Paused => (access.succeeded() || is_refused) && time.distance(back) == 0,
             State::Stopped => {

@@ -122,8 +122,10 @@ fn blocks_local_writers(accesses: &Accesses<'_>, window: &FaultWindow<'_>) -> bo
         // A transaction from elsewhere gets no lock after the cut.
         let has_arrived = access.time.from <= window.during.from
             && (access.server == SERVICE || is_local(access.server));
-        matches!(access.function, Some(Function::Txn | Function::Cas | Function::Dequeue))
-            && (has_arrived || is_local(access.node))
+        let is_transaction =
+            matches!(access.function, Some(Function::Txn | Function::Cas | Function::Dequeue));
+        let may_lock = is_transaction || window.writes_may_strand_locks && !access.is_read();
+        may_lock && (has_arrived || is_local(access.node))
     });
     if holders.iter().all(|holder| is_local(holder.node)) {
         return false;

@@ -78,7 +78,7 @@ pub(super) fn locks(
         return require(requests.nth(1).is_some(), missing);
     }
     require(!window.spared_leader, SPARED_LEADER)?;
-    let mut held = Vec::from_iter(holds.iter().filter(|hold| hold.spans(window.during)));
+    let mut held = Vec::from_iter(holds.iter().filter(|hold| hold.spans(window.extent())));
     require(!held.is_empty(), "no client kept a lock from its beginning to its end")?;
     // A leader that keeps its memory can only be wrong about a lease that may have run out.
     if matches!(window.state, State::CutOff | State::Paused) {

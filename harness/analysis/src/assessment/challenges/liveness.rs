@@ -92,7 +92,7 @@ pub(super) fn progress(
     require(!window.spared_leader, SPARED_LEADER)?;
     let nodes = assessment.run.plan.cluster.nodes.len();
     if nodes <= 2 {
-        let after = Interval { from: window.during.to, to: assessment.load_ns };
+        let after = Interval { from: window.extent().to, to: assessment.load_ns };
         return require(
             accesses.acknowledged_in(after).next().is_some(),
             "no write was served after it",
@@ -103,7 +103,7 @@ pub(super) fn progress(
     require(is_outage, "it did not take a minority entirely out of the cluster")?;
     require(!leaves_unmanaged(fault), "it may have taken out the operator or the API server too")?;
     // A node that is being restarted may take part before it is known to be ready.
-    let to = fault.heal.map_or(window.during.to, |heal| heal.time);
+    let to = fault.heal.map_or(u64::MAX, |heal| heal.time).min(window.during.to);
     let mut writes = accesses.acknowledged_in(Interval { to, ..window.during });
     // A node that is only cut off may be the one behind the Service.
     let is_peer = |node| !window.hits(node) && (node != SERVICE || window.state != State::CutOff);

@@ -46,7 +46,7 @@ pub(super) fn delivery(
         return require(!last_deliveries.is_empty(), "no poll delivered a record");
     }
     require(!window.spared_leader, SPARED_LEADER)?;
-    let around = Interval { from: window.before.from, to: window.during.to };
+    let around = Interval { from: window.before.from, ..window.extent() };
     let mut partitions = HashSet::new();
     for write in accesses.acknowledged_in(around) {
         let request = accesses.history.op(write.call.invocation()).value();

@@ -33,6 +33,7 @@ const NODES: [&str; 3] = ["n1", "n2", "n3"];
 /// `write:2:x` one on `x`. A final `!` makes it fail, `?` time out, and `(` wait until `):`. A
 /// `watch:2:5-7` asks for the events after 5, and gets those up to 7. A lease lasts 2 s.
 /// `served-by:1` names the server of the last operation. The clients of such a script go through a Service.
+/// `replaced:1:2` says that the last fault lost n1, and was free of leaks for 2 s. With `own-client:`, any write may lock.
 fn history(script: &str) -> History {
     let mut ops = Vec::new();
     let mut now = 0;
@@ -127,6 +128,15 @@ fn history(script: &str) -> History {
                     .chain(nodes.iter().map(|name| digest(name).to_op()))
                     .collect()
             }
+            "replaced" => {
+                let length = parts[2].parse::<u64>().unwrap() * SECOND;
+                let figures = json!({ deposed_core::Containers::LEAK_FREE_FIGURE: length }).into();
+                let evidence =
+                    Some(Evidence { effect: Effect::Proven, summary: "".into(), figures });
+                let cut: &FaultEvent = active.last().unwrap();
+                vec![FaultEvent { action: FaultAction::Hold, evidence, ..cut.clone() }.to_op()]
+            }
+            "own-client" => continue,
             ")" => std::mem::take(&mut waiting),
             family @ ("partition" | "pause" | "crash" | "power-loss" | "disk-full" | "clock"
             | "storm" | "lost-replies" | "host-partition") => {
@@ -206,6 +216,7 @@ fn assess(guarantee: Guarantee, script: &str, analysis: Analysis) -> (Verdict, G
     plan.cluster.client_nodes = NODES.map(Into::into).into();
     plan.workload.guarantees = vec![guarantee];
     plan.system.failover_time = Some(Duration::from_secs(1));
+    plan.system.writes_may_strand_locks = script.contains("own-client");
     plan.required.failovers = Some(0);
     let calm = "write:1:x write:2:x write:3:x read:1:x read:2:x read:3:x";
     let history =
@@ -270,6 +281,27 @@ fn durability_is_not_challenged_while_stranded_locks_stop_the_old_leaders_client
         assert_challenges(Durability, &[(blocked.replace(from, to).as_str(), "host-partition")]);
     }
     assert_challenges(Durability, &[(blocked.replace("host-", "").as_str(), "partition")]);
+    let by_write = blocked.replace("cas:2(", "own-client: write:2(");
+    assert_challenges(Durability, &[(by_write.as_str(), "waited for the locks")]);
+}
+
+#[test]
+fn a_cut_that_loses_its_member_counts_up_to_the_last_look_for_a_leak() {
+    let cut = |seconds| {
+        format!("partition:1 wait:1 write:2 wait:2 read:1! wait:2 replaced:1:{seconds} heal:")
+    };
+    assert_challenges(
+        LinearizableReads,
+        &[
+            (&cut(4), "partition"),
+            (&cut(2), "no read of a changed key"),
+            (&cut(0), "no write was acknowledged"),
+        ],
+    );
+    assert_challenges(Progress, &[(&cut(2), "partition"), (&cut(0), "served no write")]);
+    // The old leader may still be cut off, with a write that the others have lost.
+    let read_early = "write:1 partition:1 wait:1 read:1 replaced:1:0 heal:";
+    assert_challenges(Durability, &[(read_early, "no read and no log")]);
 }
 
 #[test]
@@ -420,6 +452,10 @@ fn leadership_needs_writes_on_both_sides() {
             ("partition:1 lead:2 write:2 heal:", "old leader after"),
             ("partition:1 lead:2 write:1? heal: write:2", "through a new leader"),
             ("partition:1 write:2 write:1? heal:", "no failover"),
+            (
+                "partition:1 lead:2 write:1? wait:2 write:2 replaced:1:1 heal:",
+                "through a new leader",
+            ),
         ],
     );
 }

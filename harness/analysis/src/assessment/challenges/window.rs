@@ -5,6 +5,7 @@ use deposed_history::Injection;
 use deposed_history::disturbance::Disk;
 
 use super::checkpoint::disk_decides_from;
+use crate::orchestration::leak_free_until;
 use crate::{Assessment, Interval, SECOND};
 
 /// The time before a fault in which a store may not yet have synced or replicated a write.
@@ -60,10 +61,14 @@ pub(super) struct FaultWindow<'a> {
     pub(super) strikes_storage: bool,
     /// For such a fault, the time from which reads depend on those nodes' disks, or else what is missing.
     pub(super) disk_decides_from: Result<u64, &'static str>,
+    /// Whether even a single write that it interrupts may leave a lock behind.
+    pub(super) writes_may_strand_locks: bool,
     /// The time just before it, up to the moment at which it had certainly struck.
     pub(super) before: Interval,
-    /// The time for which it lasted.
+    /// The time for which it is known to have lasted.
     pub(super) during: Interval,
+    /// The time at which it ended. That is later if nobody could check the last part of it.
+    lifted: u64,
     /// The end of the time right after it.
     pub(super) end: u64,
 }
@@ -81,8 +86,10 @@ impl<'a> FaultWindow<'a> {
         spared_leader: false,
         strikes_storage: false,
         disk_decides_from: Ok(0),
+        writes_may_strand_locks: false,
         before: Interval { from: 0, to: 0 },
         during: Interval { from: 0, to: u64::MAX },
+        lifted: u64::MAX,
         end: u64::MAX,
     };
 
@@ -130,7 +137,8 @@ impl<'a> FaultWindow<'a> {
         // The member's next container is not under the fault.
         let replaced = replacement_time(assessment, fault)
             .filter(|_| matches!(state, State::CutOff | State::Paused));
-        let to = replaced.map_or(to, |time| to.min(time.max(from)));
+        let lifted = replaced.map_or(to, |time| to.min(time.max(from)));
+        let to = leak_free_until(fault).map_or(lifted, |time| lifted.min(time));
         let before = Interval { from: begin.saturating_sub(JUST_BEFORE), to: from };
         let failover_time = plan.system.failover_time.unwrap_or_default().as_nanos() as u64;
 
@@ -162,8 +170,10 @@ impl<'a> FaultWindow<'a> {
             strikes_storage: is_crash_point
                 || matches!(family, FaultFamily::Disk | FaultFamily::PowerLoss),
             disk_decides_from: Ok(0),
+            writes_may_strand_locks: plan.system.writes_may_strand_locks,
             before,
             during: Interval { from, to },
+            lifted,
             end: healed.saturating_add(failover_time.max(RIGHT_AFTER)),
         };
         if window.strikes_storage {
@@ -182,6 +192,11 @@ impl<'a> FaultWindow<'a> {
         self.during.overlaps(other.during) && other.hit.iter().any(|node| self.hits(node))
     }
 
+    /// Returns the time for which it may have lasted.
+    pub(super) const fn extent(&self) -> Interval {
+        Interval { from: self.during.from, to: self.lifted }
+    }
+
     /// Returns the time during it and right after it.
     pub(super) const fn and_after(&self) -> Interval {
         Interval { from: self.during.from, to: self.end }
@@ -191,7 +206,7 @@ impl<'a> FaultWindow<'a> {
     pub(super) const fn back(&self) -> u64 {
         match self.state {
             State::Serving | State::InStorm => self.during.from,
-            _ => self.during.to,
+            _ => self.lifted,
         }
     }
 }
