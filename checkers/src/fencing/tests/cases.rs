@@ -1,6 +1,6 @@
 //! Valid and invalid examples of every fencing anomaly.
 
-use crate::{Analysis, Guarantees, Verdict};
+use crate::{Analysis, Budget, Checker, Fencing, Guarantees, Verdict};
 use deposed_history::fencing::{Grant, LogEvent, Seen, Served};
 use deposed_history::{OpType, Position};
 
@@ -343,6 +343,9 @@ fn reads_of_a_later_epoch_show_what_is_lost() {
     bad(read(2, &["b"]), &["lost-acked-write"]);
     good(read(2, &["a", "b"]));
     bad(read(1, &["b"]), &["dual-leader", "stale-read"]);
+    let prefix = read(2, &["b"]).history().prefix(Position::NEVER);
+    let analysis = Fencing::new(&Guarantees::default()).check(&prefix, &Budget::unlimited());
+    assert_eq!(names(&analysis), ["stale-read"], "{analysis:#?}");
     // If reads may be stale, only a leader's read shows a loss.
     let findings = |by: Served<'static>| {
         let history = start()

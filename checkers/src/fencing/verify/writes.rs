@@ -28,6 +28,8 @@ impl<'h> Verifier<'h> {
     pub(super) fn verify_lost(&self, resource: Option<&str>, id: &str) -> Result<(), Rejection> {
         let acknowledged = self.attempts(resource, id).into_iter().filter(Event::happened);
         let write = acknowledged.min_by_key(Event::completion).ok_or(Rejection::NotAcknowledged)?;
+        // The rest of the history may yet show the write.
+        require(!self.history.header().is_prefix, Rejection::NoEvidence)?;
         let all_miss_it =
             |seen: &[Event<'_>]| seen.iter().all(|event| self.misses(event, resource, id));
 
