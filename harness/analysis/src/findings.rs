@@ -203,7 +203,10 @@ impl<'a> Finding<'a> {
         }
         if self.guarantees.is_empty() {
             let all = self.kind.guarantees();
-            self.guarantees.push(all.iter().copied().find(is_broken).unwrap_or(all[0]));
+            // A register shares some kinds of anomaly with transactions, but has no isolation to break.
+            let applies = |one: &Guarantee| *one != Guarantee::Isolation || *one == all[0];
+            self.guarantees
+                .push(all.iter().copied().filter(applies).find(is_broken).unwrap_or(all[0]));
         }
         // A workload that does not name its guarantees may be testing anything that its checkers find.
         if plan.workload.guarantees.contains(&Guarantee::Other)

@@ -268,6 +268,13 @@ mod tests {
     }
 
     #[test]
+    fn a_register_with_stale_reads_that_loses_an_update_is_not_linearizable() {
+        let plan = plan(&[Guarantee::Linearizability], &["linearizable_reads=false"]);
+        let analyses = vec![finding(AnomalyKind::LostUpdate)];
+        assert_eq!(results(&plan, "ok-write:n1 ok:n1", analyses).1, ["violated"]);
+    }
+
+    #[test]
     fn only_what_can_follow_from_damage_counts_against_it() {
         use AnomalyKind::{StaleRead, UnexpectedElement};
         for (script, kind, follows) in [
