@@ -1,4 +1,4 @@
-//! Suites: many runs with expectations, executed unattended. See `docs/nightly.md`.
+//! Suites: many runs with expectations, executed unattended. See `docs/nightly.md` and `docs/suites.md`.
 //!
 //! A suite file expands into cells, which are written to a manifest before anything starts. The
 //! execution is a [campaign](crate::campaign), in which the status of a cell is a pure function of the manifest and

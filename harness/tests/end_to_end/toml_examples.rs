@@ -34,13 +34,14 @@ fn place(guide: &str, key: &str) -> (File, &'static str) {
         ("real-hosts.md", _) | ("orchestrators.md", "orchestrator" | "nodes") => {
             (File::Cluster, "")
         }
+        ("nightly.md", "user") => (File::Cluster, ""),
         ("nightly.md", "issues") => (File::KnownIssues, ""),
-        ("nightly.md", "faults" | "any-settings") => (
+        ("nightly.md" | "suites.md", "faults" | "any-settings") => (
             File::KnownIssues,
             "[[issues]]\nsystem = 'etcd'\nanomalies = ['stale-read']\nlink = 'https://example.com'\nreason = 'known'",
         ),
-        ("nightly.md", "vary") => (File::Suite, "[[cells]]\nsystem = 'etcd'\ncompare = '10m'"),
-        ("nightly.md", _) => (File::Suite, ""),
+        ("suites.md", "vary") => (File::Suite, "[[cells]]\nsystem = 'etcd'\ncompare = '10m'"),
+        ("nightly.md" | "suites.md", _) => (File::Suite, ""),
         ("scenarios.md", "optional" | "within") => {
             (File::Scenario, "[[steps]]\nwait = 'writes:20'")
         }
@@ -56,6 +57,7 @@ fn place_in_system(key: &str) -> &'static str {
         "durability"
         | "linearizable_reads"
         | "committed_reads"
+        | "consistency"
         | "damage"
         | "lease"
         | "progress"

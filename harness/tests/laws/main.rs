@@ -1,4 +1,4 @@
-//! The laws of the verdict, which `docs/checking.md` lists. All but that of `../defects` are properties of recorded runs.
+//! The laws of the verdict, which `ARCHITECTURE.md` lists. All but that of `../defects` are properties of recorded runs.
 //!
 //! Every run is judged under every combination of declarations. A law that also alters the run gives each
 //! alteration a share of the combinations. `record` records the runs again.
