@@ -1,5 +1,4 @@
-//! Builds the agent as a static executable for the controller's architecture, to be embedded in
-//! this crate.
+//! Builds the agent as a static executable, to be embedded in this crate.
 //!
 //! The nested build has its own target directory, to avoid cargo's lock. It needs no network, because
 //! this crate depends on everything that the agent needs. The exception is `cargo install` without
@@ -37,8 +36,6 @@ fn main() {
     assert!(built.success(), "the agent for nodes was not built: see above");
     let program = dir.join(&target).join("agent").join("deposed-agent");
     std::fs::copy(&program, out.join("deposed-agent")).expect("the agent was built");
-    let arch = variable("CARGO_CFG_TARGET_ARCH");
-    println!("cargo:rustc-env=AGENT_ARCH={arch}");
     println!("cargo:rustc-env=AGENT_HASH={:016x}", hash(&program));
 }
 

@@ -14,10 +14,8 @@ use tokio::sync::{Mutex, OnceCell};
 use crate::Result;
 use crate::evidence::ensure;
 
-/// The agent: a static executable for the controller's architecture.
+/// The agent: a static executable for x86-64.
 pub static AGENT_PROGRAM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/deposed-agent"));
-/// The agent's architecture, as printed by `uname -m`.
-pub const AGENT_ARCH: &str = env!("AGENT_ARCH");
 /// The agent's path on a node. It is not under `/run`, which is often mounted `noexec`.
 pub const AGENT_PATH: &str = concat!("/var/lib/deposed-agent/agent-", env!("AGENT_HASH"));
 

@@ -37,7 +37,7 @@ mod shared;
 mod syntax;
 mod target;
 
-pub use agents::{AGENT_ARCH, AGENT_PATH, AGENT_PROGRAM, Agents};
+pub use agents::{AGENT_PATH, AGENT_PROGRAM, Agents};
 pub use command::perform_action;
 pub use deposed_agent::{Observation, Process};
 pub use disk::WIPE_AT_ONCE;

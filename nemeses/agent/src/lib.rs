@@ -19,6 +19,9 @@
 //! To add a fault, implement [`Primitive`] and add a line to `registry.rs`. To add a request,
 //! implement [`Request`] and add a line to `dispatch.rs`.
 
+#[cfg(not(target_arch = "x86_64"))]
+compile_error!("deposed can be built only for x86-64");
+
 pub mod brought_up;
 pub mod claim;
 pub mod client_watchdog;

@@ -18,7 +18,7 @@ tar -C root -cf layer.tar .
 cat >config.json <<END
 {
   "os": "linux",
-  "architecture": "$(uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')",
+  "architecture": "amd64",
   "config": {"Cmd": ["/pause", "-P"], "Env": ["PATH=/usr/sbin:/usr/bin"]},
   "rootfs": {"type": "layers", "diff_ids": ["sha256:$(sha256sum layer.tar | cut -d ' ' -f 1)"]}
 }

@@ -4,7 +4,7 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 
-use deposed_nemeses::{AGENT_ARCH, AGENT_PATH, AGENT_PROGRAM};
+use deposed_nemeses::{AGENT_PATH, AGENT_PROGRAM};
 
 use super::error::ConnectError;
 use crate::cluster::inventory::Secret;
@@ -47,13 +47,6 @@ pub(super) fn new_token() -> String {
 
 /// Takes a stream that leads to a shell to the point where the agent is at its other end.
 pub(super) fn run_agent(stream: &mut (impl Read + Write), token: &str) -> Result<(), ConnectError> {
-    // The agent rewrites code and registers of the store's processes, which untried code must not do.
-    if AGENT_ARCH != "x86_64" {
-        return Err(ConnectError::Permanent(format!(
-            "this build is for {AGENT_ARCH}, where the agent has never been tested; use a controller and nodes with \
-             x86-64. `deposed check` needs no agent"
-        )));
-    }
     stream.write_all(script(token).as_bytes())?;
     loop {
         let (said, _) =
@@ -63,12 +56,12 @@ pub(super) fn run_agent(stream: &mut (impl Read + Write), token: &str) -> Result
             })?;
         let refusal = match Vec::from_iter(said.lines().last().unwrap_or_default().split(' '))[..] {
             ["ready"] => return Ok(()),
-            ["missing", arch, "0"] if arch == AGENT_ARCH => {
+            ["missing", "x86_64", "0"] => {
                 stream.write_all(AGENT_PROGRAM)?;
                 continue;
             }
             ["missing", arch, "0"] => {
-                format!("this is an {arch} machine, but deposed's agent runs only on {AGENT_ARCH}")
+                format!("this is an {arch} machine, but deposed's agent runs only on x86_64")
             }
             ["missing", _, uid] => {
                 format!("commands run as uid {uid}: log in as root, or let the user use sudo")

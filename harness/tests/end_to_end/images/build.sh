@@ -16,7 +16,7 @@ digest() { echo "\"sha256:$(sha256sum <"$1" | cut -c 1-64)\""; }
 cat >config.json <<END
 {
   "os": "linux",
-  "architecture": "$(dpkg --print-architecture)",
+  "architecture": "amd64",
   "config": {
     "Entrypoint": ["./etcd", "--logger", "zap"],
     "Env": ["PATH=/opt/etcd", "ETCD_DATA_DIR=/etcd-data"],

@@ -16,7 +16,6 @@ use libc::{CLOCK_MONOTONIC, CLOCK_REALTIME, clockid_t};
 
 use super::page::{ClockKind, ClockPage, Setting, kernel_ns};
 use super::time_field::{Layout, TimeField};
-use super::vdso::arch;
 use crate::sys::ptrace::{self, Tid};
 
 const RESTART: u64 = libc::SYS_restart_syscall as u64;
@@ -24,7 +23,7 @@ const RESTART: u64 = libc::SYS_restart_syscall as u64;
 const INTERRUPTED: std::ops::RangeInclusive<i64> = -516..=-512;
 /// The distance of the converted value from the stack pointer, which clears the red zone of x86-64.
 const SCRATCH_BELOW_STACK: u64 = 128 + 32;
-/// The numbers of two calls that the libc crate lacks. They are the same on all architectures.
+/// The numbers of two calls that the libc crate lacks.
 const FUTEX_WAITV: i64 = 449;
 const FUTEX_WAIT: i64 = 455;
 
@@ -97,11 +96,8 @@ impl Timeout {
             libc::SYS_epoll_pwait2 | libc::SYS_semtimedop => relative(3, TIMESPEC),
             libc::SYS_pselect6 | libc::SYS_io_getevents => relative(4, TIMESPEC),
             libc::SYS_epoll_pwait => relative(3, Format::Milliseconds),
-            #[cfg(target_arch = "x86_64")]
             libc::SYS_epoll_wait => relative(3, Format::Milliseconds),
-            #[cfg(target_arch = "x86_64")]
             libc::SYS_poll => relative(2, Format::Milliseconds),
-            #[cfg(target_arch = "x86_64")]
             libc::SYS_select => relative(4, Format::Pointer(Layout::Timeval)),
             _ => return None,
         };
@@ -155,7 +151,6 @@ fn remainder(tid: Tid, number: u64, arguments: [u64; 6], result: i64) -> Option<
     let (argument, layout) = match number as i64 {
         libc::SYS_ppoll => (2, Layout::Timespec),
         libc::SYS_pselect6 => (4, Layout::Timespec),
-        #[cfg(target_arch = "x86_64")]
         libc::SYS_select => (4, Layout::Timeval),
         libc::SYS_nanosleep if is_interrupted => (1, Layout::Timespec),
         libc::SYS_clock_nanosleep if is_interrupted && is_relative => (3, Layout::Timespec),
@@ -201,7 +196,7 @@ pub(super) struct Waiter {
 impl Waiter {
     /// Begins with a thread that has been interrupted, perhaps in a call.
     pub(super) fn new(tid: Tid) -> io::Result<Self> {
-        let number = arch::interrupted_call(&ptrace::registers(tid)?);
+        let number = ptrace::registers(tid)?.orig_rax;
         Ok(Self { number, arguments: None, deadline: None, replaced: None, is_interrupted: false })
     }
 
@@ -266,8 +261,8 @@ impl Waiter {
         let left_ns = setting.kernel_length_ns(deadline_ns - now_ns).max(1);
         let time_ns = if timeout.is_absolute { kernel_now_ns + left_ns } else { left_ns };
         let mut registers = ptrace::registers(tid)?;
-        let scratch = (arch::stack_pointer(&registers) & !7) - SCRATCH_BELOW_STACK;
-        *arch::argument(&mut registers, timeout.argument) =
+        let scratch = (registers.rsp & !7) - SCRATCH_BELOW_STACK;
+        *ptrace::argument(&mut registers, timeout.argument) =
             timeout.write(tid, argument, time_ns, setting, scratch)?;
         self.replaced = Some((timeout.argument, argument));
         ptrace::set_registers(tid, &registers)
@@ -279,9 +274,7 @@ impl Waiter {
         self.is_interrupted = INTERRUPTED.contains(&result);
         let Some((position, argument)) = self.replaced.take() else { return Ok(()) };
         let mut registers = ptrace::registers(tid)?;
-        *arch::argument(&mut registers, position) = argument;
-        // On AArch64, the first argument and the result share a register.
-        arch::set_returned(&mut registers, result);
+        *ptrace::argument(&mut registers, position) = argument;
         ptrace::set_registers(tid, &registers)?;
         if let Some(deadline) = self.deadline
             && let Some((number, arguments)) = self.call()

@@ -43,16 +43,12 @@ impl FileTimes {
         };
         match number as i64 {
             libc::SYS_fstat => self.show(&timespecs(1, &STAT_TIMES), page)?,
-            #[cfg(target_arch = "x86_64")]
             libc::SYS_stat | libc::SYS_lstat => self.show(&timespecs(1, &STAT_TIMES), page)?,
             libc::SYS_newfstatat => self.show(&timespecs(2, &STAT_TIMES), page)?,
             libc::SYS_statx => self.show(&timespecs(4, &STATX_TIMES), page)?,
             libc::SYS_utimensat => self.remember(field(2, Layout::Timespec)),
-            #[cfg(target_arch = "x86_64")]
             libc::SYS_futimesat => self.remember(field(2, Layout::Timeval)),
-            #[cfg(target_arch = "x86_64")]
             libc::SYS_utimes => self.remember(field(1, Layout::Timeval)),
-            #[cfg(target_arch = "x86_64")]
             libc::SYS_utime => self.remember(field(1, Layout::Seconds)),
             _ => {}
         }

@@ -11,10 +11,10 @@ use libc::{CLOCK_BOOTTIME, CLOCK_MONOTONIC, CLOCK_REALTIME, clockid_t};
 
 use super::page::{ClockKind, ClockPage};
 use super::time_field::{Layout, SECOND_NS, TimeField, read_word};
-use super::vdso::{self, arch};
+use super::vdso;
 use crate::sys::ptrace::{self, Tid};
 
-/// The unit of `times`, which is `USER_HZ` on all architectures.
+/// The unit of `times`, which is `USER_HZ`.
 const TICK_NS: i64 = 10_000_000;
 
 /// A system call that has returned without an error.
@@ -38,7 +38,6 @@ impl Returned {
             libc::SYS_gettimeofday => {
                 self.convert_reading(field(0, Layout::Timeval), CLOCK_REALTIME, page)
             }
-            #[cfg(target_arch = "x86_64")]
             libc::SYS_time => {
                 let seconds = page.time_ns(libc::CLOCK_REALTIME_COARSE)?.div_euclid(SECOND_NS);
                 field(0, Layout::Seconds).convert(|_| seconds * SECOND_NS)?;
@@ -90,7 +89,7 @@ impl Returned {
 
     fn set_result(self, result: i64) -> io::Result<()> {
         let mut registers = ptrace::registers(self.tid)?;
-        arch::set_returned(&mut registers, result);
+        registers.rax = result as u64;
         ptrace::set_registers(self.tid, &registers)
     }
 

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::member::with_store_files;
 use crate::{Observation, Process};
 
-/// The unit of [`Process::start_ticks`], which is the same on all supported architectures.
+/// The unit of [`Process::start_ticks`].
 const TICK: Duration = Duration::from_millis(10);
 /// The time after a restart in which a store is taken to be starting.
 const START_UP: Duration = Duration::from_secs(2);

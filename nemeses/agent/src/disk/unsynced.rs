@@ -118,7 +118,7 @@ fn shortest_prefix(most: u64, is_enough: impl Fn(u64) -> bool) -> u64 {
 
 /// Counts the dirty ones among the first `pages` of a file. Before Linux 6.5 all count as dirty.
 fn dirty_pages(file: &File, pages: u64) -> u64 {
-    /// The number of cachestat(2) on all architectures, which the `libc` crate lacks.
+    /// The number of cachestat(2), which the `libc` crate lacks.
     const SYS_CACHESTAT: libc::c_long = 451;
     let range = [0, pages * PAGE];
     let mut counts = [0_u64; 5];

@@ -106,6 +106,12 @@ pub(crate) fn set_registers(tid: Tid, registers: &Registers) -> io::Result<()> {
     check(unsafe { libc::ptrace(libc::PTRACE_SETREGSET, tid, NT_PRSTATUS, &raw mut part) })
 }
 
+/// Returns the register of one of the six arguments of a system call.
+pub(crate) fn argument(registers: &mut Registers, position: usize) -> &mut u64 {
+    let Registers { rdi, rsi, rdx, r10, r8, r9, .. } = registers;
+    [rdi, rsi, rdx, r10, r8, r9].into_iter().nth(position).expect("one of six")
+}
+
 /// The signals a stopped thread has blocked, signal `n` as bit `n - 1`.
 pub(crate) fn blocked(tid: Tid) -> io::Result<u64> {
     let mut mask = 0_u64;
@@ -305,34 +311,13 @@ pub(crate) fn skip_syscall(tid: Tid, result: i64) -> io::Result<()> {
     replace_syscall(tid, result)
 }
 
-#[cfg(target_arch = "x86_64")]
 fn replace_syscall(tid: Tid, result: i64) -> io::Result<()> {
     set_registers(tid, &Registers { orig_rax: u64::MAX, rax: result as u64, ..registers(tid)? })
 }
 
-#[cfg(target_arch = "aarch64")]
-fn replace_syscall(tid: Tid, result: i64) -> io::Result<()> {
-    change_syscall(tid, u64::MAX)?;
-    let mut registers = registers(tid)?;
-    registers.regs[0] = result as u64;
-    set_registers(tid, &registers)
-}
-
 /// Makes a stopped thread enter another system call, with the same arguments.
-#[cfg(target_arch = "x86_64")]
 pub(crate) fn change_syscall(tid: Tid, number: u64) -> io::Result<()> {
     set_registers(tid, &Registers { orig_rax: number, ..registers(tid)? })
-}
-
-/// Makes a stopped thread enter another system call, with the same arguments.
-#[cfg(target_arch = "aarch64")]
-pub(crate) fn change_syscall(tid: Tid, number: u64) -> io::Result<()> {
-    const NT_ARM_SYSTEM_CALL: u64 = 0x404;
-    let mut number = number as libc::c_int;
-    let mut part =
-        libc::iovec { iov_base: (&raw mut number).cast(), iov_len: size_of::<libc::c_int>() };
-    // SAFETY: the kernel only reads `number`.
-    check(unsafe { libc::ptrace(libc::PTRACE_SETREGSET, tid, NT_ARM_SYSTEM_CALL, &raw mut part) })
 }
 
 /// Duplicates a descriptor of a traced thread, as dup(2) would there. Needs Linux 5.6.

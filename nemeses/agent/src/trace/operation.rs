@@ -21,9 +21,6 @@ const LINE_LIMIT: usize = 1024;
 pub(crate) const TRANSIENT: [&str; 7] =
     ["/proc", "/sys", "/dev", "/run", "/tmp", "/var/tmp", "/var/log"];
 
-/// The `libc` crate lacks this number for AArch64.
-const SYS_SYNC_FILE_RANGE: libc::c_long = if cfg!(target_arch = "x86_64") { 277 } else { 84 };
-
 /// The system calls that read from the descriptor in their first argument.
 const READS: [libc::c_long; 5] =
     [libc::SYS_read, libc::SYS_pread64, libc::SYS_readv, libc::SYS_preadv, libc::SYS_preadv2];
@@ -71,9 +68,10 @@ impl Syscall {
                 Self::WriteVector { fd: a, vector: b }
             }
             libc::SYS_copy_file_range => Self::OnDescriptor(Call::Write, c),
-            libc::SYS_fsync | libc::SYS_fdatasync | libc::SYS_syncfs | SYS_SYNC_FILE_RANGE => {
-                Self::OnDescriptor(Call::Sync, a)
-            }
+            libc::SYS_fsync
+            | libc::SYS_fdatasync
+            | libc::SYS_syncfs
+            | libc::SYS_sync_file_range => Self::OnDescriptor(Call::Sync, a),
             libc::SYS_msync if c & libc::MS_SYNC as u64 != 0 => Self::SyncMapping { address: a },
             libc::SYS_ftruncate | libc::SYS_fallocate => Self::OnDescriptor(Call::Truncate, a),
             libc::SYS_truncate => Self::Truncate(Name(cwd, a)),
@@ -86,20 +84,15 @@ impl Syscall {
             libc::SYS_unlinkat => {
                 Self::Remove { name: Name(a, b), directory: c & libc::AT_REMOVEDIR as u64 != 0 }
             }
-            #[cfg(target_arch = "x86_64")]
-            older => match older {
-                libc::SYS_open => Self::Open { name: Name(cwd, a), flags: b },
-                libc::SYS_creat => {
-                    Self::Open { name: Name(cwd, a), flags: (libc::O_CREAT | libc::O_TRUNC) as u64 }
-                }
-                libc::SYS_link => Self::New(Call::Create, Name(cwd, b)),
-                libc::SYS_mkdir => Self::New(Call::Mkdir, Name(cwd, a)),
-                libc::SYS_rename => Self::Rename { from: Name(cwd, a), to: Name(cwd, b) },
-                libc::SYS_unlink => Self::Remove { name: Name(cwd, a), directory: false },
-                libc::SYS_rmdir => Self::Remove { name: Name(cwd, a), directory: true },
-                _ => return None,
-            },
-            #[cfg(not(target_arch = "x86_64"))]
+            libc::SYS_open => Self::Open { name: Name(cwd, a), flags: b },
+            libc::SYS_creat => {
+                Self::Open { name: Name(cwd, a), flags: (libc::O_CREAT | libc::O_TRUNC) as u64 }
+            }
+            libc::SYS_link => Self::New(Call::Create, Name(cwd, b)),
+            libc::SYS_mkdir => Self::New(Call::Mkdir, Name(cwd, a)),
+            libc::SYS_rename => Self::Rename { from: Name(cwd, a), to: Name(cwd, b) },
+            libc::SYS_unlink => Self::Remove { name: Name(cwd, a), directory: false },
+            libc::SYS_rmdir => Self::Remove { name: Name(cwd, a), directory: true },
             _ => return None,
         })
     }

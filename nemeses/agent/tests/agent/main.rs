@@ -15,5 +15,4 @@ mod node;
 mod ownership;
 mod system_clock;
 mod trace;
-#[cfg(target_arch = "x86_64")]
 mod virtual_machine;

@@ -1,7 +1,5 @@
 //! System clock faults, in an emulated machine. Run with `--ignored`.
 
-#![cfg(target_arch = "x86_64")]
-
 use std::collections::BTreeSet;
 use std::time::Duration;
 

@@ -10,7 +10,7 @@ tar -C root -cf layer.tar .
 cat >config.json <<END
 {
   "os": "linux",
-  "architecture": "$(dpkg --print-architecture)",
+  "architecture": "amd64",
   "config": { "Env": ["PATH=/bin"], "ExposedPorts": { "2379/tcp": {}, "2380/tcp": {} } },
   "rootfs": { "type": "layers", "diff_ids": ["sha256:$(sha256sum <layer.tar | cut -c 1-64)"] }
 }

@@ -5,7 +5,6 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 
-use super::arch;
 use crate::sys::ptrace::{self, Tid};
 
 /// The maximum number of bytes to copy. Linux 6 has two pages.
@@ -46,7 +45,7 @@ fn addresses(pid: u32) -> io::Result<Option<Range<u64>>> {
 
 /// Returns whether a stopped thread is running code of the vDSO.
 pub(in crate::clock) fn is_running_in(tid: Tid) -> io::Result<bool> {
-    let instruction = arch::program_counter(&ptrace::registers(tid)?);
+    let instruction = ptrace::registers(tid)?.rip;
     Ok(addresses(tid.cast_unsigned())?.is_some_and(|range| range.contains(&instruction)))
 }
 
@@ -129,9 +128,8 @@ impl Image {
 
     /// Finds the address of a system call instruction.
     pub(super) fn system_call(&self) -> Option<u64> {
-        let wanted = arch::SYSTEM_CALL;
-        let mut places = (0..self.bytes.len()).step_by(arch::ALIGNMENT);
-        let at = places.find(|at| self.bytes[*at..].starts_with(wanted))?;
+        const SYSCALL: [u8; 2] = [0x0f, 0x05];
+        let at = self.bytes.windows(2).position(|bytes| bytes == SYSCALL)?;
         Some(self.base + at as u64)
     }
 
@@ -151,12 +149,13 @@ pub(super) fn parse_range(text: &str) -> Option<Range<u64>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::clock::vdso::wrappers::FUNCTIONS;
 
     #[test]
     fn finds_functions_in_own_vdso() {
         let image = Image::of(std::process::id()).unwrap().unwrap();
         assert!(image.is_native());
-        for name in arch::FUNCTIONS {
+        for name in FUNCTIONS {
             let address = image.function(name).unwrap_or_else(|| panic!("no {name}"));
             assert!(address - image.base() < SIZE_MAX);
         }

@@ -9,12 +9,12 @@
 //! The tracer converts the results of direct system calls. Patching can make a
 //! blocking call return `EINTR`, as SIGSTOP does.
 
-pub(super) mod arch;
 mod descriptor;
 mod error;
 mod image;
 mod patch;
 mod tracee;
+mod wrappers;
 
 pub(super) use image::is_running_in;
 pub(super) use patch::{is_patched, last_offset_ns, patch, restore};

@@ -10,15 +10,15 @@ use std::path::Path;
 
 use libc::{MAP_ANONYMOUS, MAP_FIXED, MAP_PRIVATE, MAP_SHARED, PROT_EXEC, PROT_READ, PROT_WRITE};
 
-use super::arch::{self, CLOCK_PAGE_AT, OFFSETS_AT};
 use super::descriptor;
 use super::error::Error;
 use super::image::{Image, parse_range};
 use super::tracee::{Borrowed, Stopped, as_tracer};
+use super::wrappers::{CLOCK_PAGE_AT, FUNCTIONS, OFFSETS_AT, code};
 use crate::clock::time_field::read_word;
 use crate::sys::ptrace::{self, Tid};
 
-/// The minimum page size.
+/// The page size.
 const PAGE: u64 = 4096;
 /// The bytes at the start of a mapping that are searched for the address of a clock function.
 const SEARCH_BYTES_MAX: u64 = 64 << 20;
@@ -63,7 +63,7 @@ fn wrappers(pid: u32) -> Option<(u64, String)> {
 /// Returns whether a process reads its clocks from `page`.
 pub(in crate::clock) fn is_patched(pid: u32, page: &Path) -> bool {
     let Some((code_at, path)) = wrappers(pid) else { return false };
-    let function = || image(pid).ok()?.function(arch::FUNCTIONS[0]);
+    let function = || image(pid).ok()?.function(FUNCTIONS[0]);
     Path::new(&path) == page && function().is_some_and(|at| (code_at..code_at + PAGE).contains(&at))
 }
 
@@ -88,10 +88,10 @@ fn functions(pid: u32, image: &Image, code_at: u64) -> Result<Vec<(u64, u64)>, E
     // All processes have the same vDSO, and this one's symbols are intact.
     let own = self::image(std::process::id())?;
     let real = |name| Some(own.function(name)? - own.base() + image.base());
-    if real(arch::FUNCTIONS[0]).is_none() {
+    if real(FUNCTIONS[0]).is_none() {
         return Err(Error::Unsupported { pid, reason: "its vDSO has no clock_gettime" });
     }
-    let entries = arch::FUNCTIONS.into_iter().zip(arch::code(0).1);
+    let entries = FUNCTIONS.into_iter().zip(code(0).1);
     Ok(entries.filter_map(|(name, entry)| Some((real(name)?, code_at + entry))).collect())
 }
 
@@ -119,7 +119,7 @@ pub(in crate::clock) fn patch(tid: Tid, page: &Path) -> Result<(), Error> {
     mapped?;
 
     let functions = functions(pid, &image, code_at)?;
-    thread.write(code_at, &arch::code(functions[0].0).0)?;
+    thread.write(code_at, &code(functions[0].0).0)?;
     redirect(tid, &image, &functions)
 }
 

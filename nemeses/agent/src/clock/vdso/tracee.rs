@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use libc::user_regs_struct as Registers;
 
-use super::arch;
 use super::error::Error;
 use crate::Process;
 use crate::sys::process::{ids_in, status_field, status_mask};
@@ -216,15 +215,19 @@ impl Borrowed {
         arguments: &[u64],
     ) -> Result<u64, Error> {
         let pid = self.pid;
-        let mut registers = self.saved;
-        arch::prepare_system_call(&mut registers, self.instruction, number);
+        // An `orig_rax` of -1 prevents the kernel from restarting an interrupted system call.
+        let mut registers = Registers {
+            orig_rax: u64::MAX,
+            rip: self.instruction,
+            rax: number as u64,
+            ..self.saved
+        };
         for (position, argument) in arguments.iter().enumerate() {
-            *arch::argument(&mut registers, position) = *argument;
+            *ptrace::argument(&mut registers, position) = *argument;
         }
         ptrace::set_registers(self.tid, &registers).map_err(failed(pid, "set registers"))?;
         self.step()?;
-        let result =
-            arch::returned(&ptrace::registers(self.tid).map_err(failed(pid, "read registers"))?);
+        let result = ptrace::registers(self.tid).map_err(failed(pid, "read registers"))?.rax as i64;
         if (-4095..0).contains(&result) {
             let source = io::Error::from_raw_os_error(-result as i32);
             return Err(Error::Call { pid, name, source });

@@ -32,7 +32,7 @@ const DECOMPRESSORS: [(&[u8], &str); 3] =
 /// whatever the tag names by now.
 ///
 /// # Errors
-/// [`LoadError::Unavailable`] if the image cannot be copied, or cannot run on this architecture.
+/// [`LoadError::Unavailable`] if the image cannot be copied, or is not for `linux/amd64`.
 pub fn pull_image(
     reference: &ImageReference,
     digest: Option<&str>,
@@ -183,13 +183,8 @@ fn copy(reference: &ImageReference, source: &str, dir: &Path) -> Result<(), Stri
     skopeo(options.chain([source, &target]))?;
     let image =
         Image::read(dir).map_err(|error| format!("it is not a container image: {error}"))?;
-    let platform = match std::env::consts::ARCH {
-        "x86_64" => "linux/amd64".to_owned(),
-        "aarch64" => "linux/arm64".to_owned(),
-        other => format!("linux/{other}"),
-    };
-    if image.platform != platform {
-        return Err(format!("it is built for {}, not for {platform}", image.platform));
+    if image.platform != "linux/amd64" {
+        return Err(format!("it is built for {}, not for linux/amd64", image.platform));
     }
     for layer in &image.layers {
         decompress_zstd(&dir.join(&layer.blob), &dir.join(&layer.tar))

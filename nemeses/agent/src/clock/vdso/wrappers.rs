@@ -1,16 +1,35 @@
-//! The wrappers of the clock functions and the calling conventions for x86-64.
+//! The wrappers of the clock functions, in x86-64 assembly.
 
-use libc::user_regs_struct as Registers;
+#![expect(unsafe_code, reason = "the injected code is written in assembly")]
 
-/// The vDSO functions to replace, in the order of the entry points of [`super::code`].
-pub(in crate::clock) const FUNCTIONS: [&str; 3] =
+/// The vDSO functions to replace, in the order of the entry points of [`code`].
+pub(super) const FUNCTIONS: [&str; 3] =
     ["__vdso_clock_gettime", "__vdso_gettimeofday", "__vdso_time"];
 
-/// `syscall`.
-pub(in crate::clock) const SYSTEM_CALL: &[u8] = &[0x0f, 0x05];
+/// The distances from the code to a private page that takes the last offset of each clock, and to the
+/// clock page. They are multiples of the page size.
+pub(super) const OFFSETS_AT: u64 = 1 << 16;
+pub(super) const CLOCK_PAGE_AT: u64 = 2 << 16;
 
-/// The alignment of instructions, in bytes.
-pub(in crate::clock) const ALIGNMENT: usize = 1;
+const CODE_SIZE: usize = 512;
+
+// SAFETY: the assembler fills the code's section up to exactly this size, and nothing writes there.
+unsafe extern "C" {
+    #[link_name = "deposed_clock_code"]
+    safe static CODE: [u8; CODE_SIZE];
+}
+
+/// Returns the code for a vDSO whose `clock_gettime` is at `real`, and the offset of each entry point.
+pub(super) fn code(real: u64) -> (Vec<u8>, [u64; FUNCTIONS.len()]) {
+    let mut code = CODE.to_vec();
+    let entry = |index: usize| {
+        let at = 8 + 4 * index;
+        u64::from(u32::from_le_bytes([code[at], code[at + 1], code[at + 2], code[at + 3]]))
+    };
+    let entries = std::array::from_fn(entry);
+    code[..8].copy_from_slice(&real.to_le_bytes());
+    (code, entries)
+}
 
 // Position-independent code that is copied into the target. `page.rs` describes what it reads.
 std::arch::global_asm!(
@@ -108,48 +127,7 @@ deposed_clock_code:
     .org .Ldeposed_code + {size}
     .popsection
 "#,
-    size = const super::CODE_SIZE,
-    page = const super::CLOCK_PAGE_AT,
-    offsets = const super::OFFSETS_AT,
+    size = const CODE_SIZE,
+    page = const CLOCK_PAGE_AT,
+    offsets = const OFFSETS_AT,
 );
-
-/// Sets the registers for a system call through the instruction at `instruction`, apart from its
-/// arguments.
-pub(in crate::clock) fn prepare_system_call(
-    registers: &mut Registers,
-    instruction: u64,
-    number: libc::c_long,
-) {
-    // Prevent the kernel from restarting an interrupted system call.
-    registers.orig_rax = u64::MAX;
-    registers.rip = instruction;
-    registers.rax = number as u64;
-}
-
-/// Returns the register of one of the six arguments of a system call.
-pub(in crate::clock) fn argument(registers: &mut Registers, position: usize) -> &mut u64 {
-    let Registers { rdi, rsi, rdx, r10, r8, r9, .. } = registers;
-    [rdi, rsi, rdx, r10, r8, r9].into_iter().nth(position).expect("one of six")
-}
-
-/// Returns the result of a system call.
-pub(in crate::clock) fn returned(registers: &Registers) -> i64 {
-    registers.rax as i64
-}
-
-pub(in crate::clock) fn set_returned(registers: &mut Registers, result: i64) {
-    registers.rax = result as u64;
-}
-
-/// Returns the number of the system call in which a thread was interrupted, if it was in one.
-pub(in crate::clock) fn interrupted_call(registers: &Registers) -> u64 {
-    registers.orig_rax
-}
-
-pub(in crate::clock) fn stack_pointer(registers: &Registers) -> u64 {
-    registers.rsp
-}
-
-pub(in crate::clock) fn program_counter(registers: &Registers) -> u64 {
-    registers.rip
-}
