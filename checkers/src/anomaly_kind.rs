@@ -188,8 +188,6 @@ anomaly_kinds! {
     DualLeader = "dual-leader" breaks [OneLeader];
     /// A leader served a key after its successor had.
     DualLeaderEffect = "dual-leader-effect" breaks [OneLeader];
-    /// A node's epoch went back.
-    EpochRegression = "epoch-regression" breaks [OneLeader];
     /// Replicas still returned different data after recovery.
     ReplicaDivergence = "replica-divergence" breaks [Convergence];
     /// A replica stayed behind the others after recovery.

@@ -324,11 +324,6 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
             "A node reported an earlier committed position than it had reported before.",
             DEFECT,
         ),
-        Kind::EpochRegression => (
-            "epoch regression{s}",
-            "A node reported a smaller epoch than before, so epochs do not order its terms.",
-            DURABLE_TOKENS,
-        ),
         Kind::UnexpectedExit => (
             "unexpected exit{s}",
             "A service exited by itself, and no injected fault accounts for it.",
