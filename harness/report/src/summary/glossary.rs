@@ -82,7 +82,7 @@ const FENCING: Protection = measured(
 )
 .shown_by(Guarantee::Fencing);
 const FRESH_READS: Protection = measured(
-    "reads-lease-partition",
+    "leader-lease-clock-within",
     "Confirm each read with a quorum, or serve reads only under a lease that expires before a new \
      leader can commit. A lease is safe only while clock error stays within its margin.",
 )
