@@ -136,7 +136,5 @@ fn memory(runtime: &Runtime, time: Duration) {
 }
 
 fn resident_kib() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
-    line.split_whitespace().nth(1).unwrap().parse().unwrap()
+    deposed_agent::procfs::resident_bytes(std::process::id()).unwrap() >> 10
 }

@@ -59,7 +59,7 @@ fn crates_depend_only_on_lower_layers() {
             &["deposed-analysis", "deposed-core", "deposed-history", "deposed-checkers"],
         ),
         ("deposed-core", &["deposed-history", "deposed-checkers", "deposed-agent"]),
-        ("deposed-lab", &["deposed-core"]),
+        ("deposed-lab", &["deposed-core", "deposed-agent"]),
         // The agent must stay a small static binary.
         ("deposed-agent", &[]),
         ("deposed-nemeses", &["deposed-history", "deposed-core", "deposed-agent"]),

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use deposed_agent::procfs::{Stat, boot_id};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -24,15 +25,15 @@ pub(crate) struct Process {
 impl Process {
     /// Identifies the process that currently has this pid.
     pub(crate) fn of(pid: i32) -> Option<Process> {
-        let (_, start) = stat(pid)?;
-        Some(Process { pid, start, boot: boot_id() })
+        let start = Stat::of(pid.cast_unsigned())?.process.start_ticks;
+        Some(Process { pid, start, boot: boot_id().unwrap_or_default() })
     }
 
     /// Returns whether the process exists and is not a zombie.
     pub(crate) fn alive(&self) -> bool {
-        self.boot == boot_id()
-            && stat(self.pid)
-                .is_some_and(|(state, start)| start == self.start && !matches!(state, 'Z' | 'X'))
+        self.boot == boot_id().unwrap_or_default()
+            && Stat::of_live(self.pid.cast_unsigned())
+                .is_some_and(|stat| stat.process.start_ticks == self.start)
     }
 
     /// Sends SIGKILL, if it is still this process.
@@ -53,20 +54,6 @@ impl Process {
         }
         true
     }
-}
-
-/// State letter and start time of a process.
-fn stat(pid: i32) -> Option<(char, u64)> {
-    let line = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The command name comes second, in parentheses, and may hold anything: count from its end.
-    let mut fields = line.rsplit_once(')')?.1.split_whitespace();
-    let state = fields.next()?.chars().next()?;
-    let start = fields.nth(18)?.parse().ok()?;
-    Some((state, start))
-}
-
-fn boot_id() -> String {
-    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().into()
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::Context;
+use deposed_agent::procfs::available_memory_bytes;
 use deposed_analysis::Check;
 use deposed_checkers::{Analysis, Budget, Checker, Undecided, Verdict};
 use deposed_core::plan::Limits;
@@ -84,17 +85,10 @@ fn enlarged(limits: &Limits) -> Limits {
         == (defaults.check_time, defaults.check_memory_bytes)
     {
         larger.check_time *= MORE_TIME;
-        larger.check_memory_bytes = limits.check_memory_bytes.max(available_memory_bytes() / 2);
+        larger.check_memory_bytes =
+            limits.check_memory_bytes.max(available_memory_bytes().unwrap_or(0) / 2);
     }
     larger
-}
-
-/// Returns the memory that this machine can give out without swapping, or 0 if it does not say.
-pub(crate) fn available_memory_bytes() -> u64 {
-    let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let available = meminfo.lines().find_map(|line| line.strip_prefix("MemAvailable:"));
-    let kib = available.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
-    kib.unwrap_or(0) << 10
 }
 
 /// Returns the result of one attempt, and whether that has reached a limit.

@@ -8,5 +8,3 @@ pub(crate) mod online;
 pub use check::{load_history, run_checker};
 pub use logs::Selection;
 pub use offline::{Analyzed, analyze};
-
-pub(crate) use check::available_memory_bytes;

@@ -8,10 +8,10 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use deposed_agent::procfs::{CpuTicks, available_memory_bytes};
 use deposed_core::OrchestratorKind;
 
 use super::trial::{Purpose, Record};
-use crate::analysis::available_memory_bytes;
 
 /// The time for which the same trials must have run before their needs count. It outlasts a setup.
 const WINDOW: Duration = Duration::from_secs(15);
@@ -38,7 +38,7 @@ pub(super) fn labs_that_fit(per_core: f64, orchestrator: Option<OrchestratorKind
         (per_core, BYTES_PER_JOB)
     };
     ((cores() as f64 * per_core) as usize)
-        .min((available_memory_bytes() / bytes) as usize)
+        .min((available_memory_bytes().unwrap_or(0) / bytes) as usize)
         .clamp(1, DEFAULT_JOBS_MAX)
 }
 
@@ -51,14 +51,8 @@ struct CpuTimes {
 
 impl CpuTimes {
     fn now() -> Self {
-        let text = std::fs::read_to_string("/proc/stat").unwrap_or_default();
-        let words = text.lines().next().unwrap_or_default().split_whitespace();
-        match Vec::from_iter(words.filter_map(|word| word.parse::<u64>().ok()))[..] {
-            [user, nice, system, idle, iowait, irq, softirq, steal, ..] => {
-                Self { busy: user + nice + system + irq + softirq + steal, idle: idle + iowait }
-            }
-            _ => Self::default(),
-        }
+        let CpuTicks { busy, idle, stolen } = CpuTicks::now().unwrap_or_default();
+        Self { busy: busy + stolen, idle }
     }
 
     /// Returns the idle share of the time since an earlier reading.

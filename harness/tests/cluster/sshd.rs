@@ -7,6 +7,7 @@ use std::sync::Once;
 use std::time::{Duration, Instant};
 
 use deposed::cluster::inventory::{HostKeyPolicy, NodeSpec};
+use deposed_agent::procfs;
 use deposed_lab::packages::{self, Install, Package};
 
 use crate::support::TIMEOUT;
@@ -76,11 +77,8 @@ impl Sshd {
         let mut found = Vec::new();
         let mut parents = vec![self.server.id()];
         while let Some(parent) = parents.pop() {
-            let children = format!("/proc/{parent}/task/{parent}/children");
-            for pid in std::fs::read_to_string(children).unwrap_or_default().split_whitespace() {
-                let pid: u32 = pid.parse().unwrap();
-                let comm = std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-                if comm.trim() == "sshd" {
+            for pid in procfs::children(parent) {
+                if procfs::name(pid) == "sshd" {
                     found.push(pid);
                     parents.push(pid);
                 }

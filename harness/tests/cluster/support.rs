@@ -88,8 +88,7 @@ pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) -> Duratio
 
 /// Whether a process runs (a zombie does not).
 pub(crate) fn runs(pid: i32) -> bool {
-    std::fs::read_to_string(format!("/proc/{pid}/stat"))
-        .is_ok_and(|stat| !stat.rsplit_once(')').unwrap().1.trim_start().starts_with('Z'))
+    deposed_agent::Process::of(pid.cast_unsigned()).is_some()
 }
 
 /// Kills one process of ours.

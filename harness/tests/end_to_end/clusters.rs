@@ -2,6 +2,8 @@
 
 use std::process::Stdio;
 
+use deposed_agent::procfs;
+
 use crate::lab::DetachedLab;
 use crate::sandbox::{Sandbox, until_writes};
 use crate::toy;
@@ -12,16 +14,13 @@ fn clients_run_on_the_nodes_they_connect_to() {
     let sandbox = Sandbox::new();
     let words = "run etcd --time 6s --lab-nodes 3 --clients on-nodes --faults partition:one --fault-duration 1s";
     let mut run = sandbox.deposed(words).stdout(Stdio::null()).spawn().unwrap();
-    let network = |pid: u32| std::fs::read_link(format!("/proc/{pid}/ns/net")).ok();
+    let network = |pid: u32| procfs::namespace(pid, "net");
     let is_client = |pid: &u32| {
-        let words = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        words.starts_with(b"/var/lib/deposed-agent/client\0client\0")
+        procfs::read(*pid, "cmdline").starts_with("/var/lib/deposed-agent/client\0client\0")
     };
     let mut networks = std::collections::BTreeSet::new();
     until("a client on each node", || {
-        let entries = std::fs::read_dir("/proc").unwrap().flatten();
-        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        networks.extend(pids.filter(is_client).filter_map(network));
+        networks.extend(procfs::pids().filter(is_client).filter_map(network));
         networks.len() == 3
     });
     assert!(!networks.contains(&network(run.id()).unwrap()));

@@ -2,23 +2,17 @@
 
 use std::process::{Child, Command};
 
+use deposed_agent::procfs::{self, Stat};
+
 /// Every process that descends from one, itself included.
 pub(crate) fn process_tree(of: u32) -> Vec<u32> {
-    let parents: Vec<(u32, u32)> = std::fs::read_dir("/proc")
-        .unwrap()
-        .flatten()
-        .filter_map(|entry| entry.file_name().to_string_lossy().parse().ok())
-        .filter_map(|pid: u32| {
-            let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-            let parent = stat.rsplit_once(')')?.1.split_whitespace().nth(1)?.parse().ok()?;
-            Some((pid, parent))
-        })
-        .collect();
+    let all = Vec::from_iter(procfs::pids().filter_map(Stat::of));
     let mut process_tree = vec![of];
     let mut next = 0;
     while next < process_tree.len() {
         let parent = process_tree[next];
-        process_tree.extend(parents.iter().filter(|(_, of)| *of == parent).map(|(pid, _)| *pid));
+        process_tree
+            .extend(all.iter().filter(|stat| stat.parent == parent).map(|stat| stat.process.pid));
         next += 1;
     }
     process_tree
@@ -26,10 +20,7 @@ pub(crate) fn process_tree(of: u32) -> Vec<u32> {
 
 /// Whether a process exists and is not a zombie.
 pub(crate) fn is_alive(pid: u32) -> bool {
-    std::fs::read_to_string(format!("/proc/{pid}/stat"))
-        .ok()
-        .and_then(|stat| Some(stat.rsplit_once(')')?.1.trim_start().chars().next()? != 'Z'))
-        .unwrap_or(false)
+    Stat::of_live(pid).is_some()
 }
 
 pub(crate) fn signal(child: &Child, name: &str) {

@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 use crate::session::Session;
 use crate::sys::account::Owner;
 use crate::sys::machine::{DiskSpace, cgroup_mount};
-use crate::sys::process::{ThreadStatus, status_field};
+use crate::sys::process::ThreadStatus;
+use crate::sys::procfs::{self, status_field};
 use crate::sys::tool::{Tool, find_program};
 use crate::{Request, Result};
 
@@ -44,7 +45,7 @@ impl Request for DescribeHost {
         Ok(HostFacts {
             kernel: format!("Linux {}", read("/proc/sys/kernel/osrelease")),
             os: os.unwrap_or_default().trim_matches(['"', '\'']).to_owned(),
-            boot_id: read("/proc/sys/kernel/random/boot_id"),
+            boot_id: procfs::boot_id().unwrap_or_default(),
             cgroups: cgroup_mount("pids"),
             ssh: ssh_connection(),
         })
@@ -55,8 +56,7 @@ impl Request for DescribeHost {
 fn ssh_connection() -> Option<SocketAddr> {
     let mut pid = std::process::id();
     loop {
-        let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
-        let environment = String::from_utf8_lossy(&environment);
+        let environment = procfs::read(pid, "environ");
         let value = environment.split('\0').find_map(|entry| entry.strip_prefix("SSH_CONNECTION="));
         if let Some(value) = value {
             let [from, _, _, port] = Vec::from_iter(value.split(' '))[..] else { return None };
@@ -160,6 +160,6 @@ impl Request for InspectThread {
     type Reply = Option<ThreadStatus>;
 
     fn execute(self, _: &Session, _: Vec<u8>) -> Result<Self::Reply> {
-        Ok(ThreadStatus::read(format!("/proc/{}", self.tid).as_ref()))
+        Ok(ThreadStatus::of(self.tid))
     }
 }

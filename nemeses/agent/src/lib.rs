@@ -85,6 +85,7 @@ pub use state_dir::StateDir;
 pub use sys::files::sha256;
 pub use sys::machine::DiskSpace;
 pub use sys::process::{Process, ProcessStatus, ThreadStatus};
+pub use sys::procfs;
 pub use sys::sockets::{ServicePort, wildcard_ports};
 pub use undo_steps::UndoSteps;
 pub use watchdog::run_watchdog;

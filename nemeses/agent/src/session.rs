@@ -16,7 +16,7 @@ use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 
 use crate::sys::pid_file::PidFile;
-use crate::sys::process::status_field;
+use crate::sys::procfs::status_field;
 use crate::sys::{files, process_tree};
 use crate::{AgentError, Process, Result, StateDir};
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use deposed_agent::procfs::Stat;
 use deposed_core::{Client, ClientError, ClientFactory, Endpoint, Invocation};
 use deposed_workloads::client::{ClientSource, ClientSpec, OnNodes};
 use serde_json::json;
@@ -65,11 +66,10 @@ impl Fixture {
 /// Waits until a process is in a state. `Z` includes gone.
 async fn wait_for_state(pid: u32, state: char) {
     for _ in 0..3000 {
-        match std::fs::read_to_string(format!("/proc/{pid}/status")) {
-            Ok(status) if status.contains(&format!("State:\t{state}")) => return,
-            Err(_) if state == 'Z' => return,
-            _ => tokio::time::sleep(Duration::from_millis(10)).await,
+        if Stat::of(pid).map_or('Z', |stat| stat.state) == state {
+            return;
         }
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
     panic!("process {pid} never reached state {state}");
 }

@@ -1,7 +1,9 @@
 //! Listing a node's processes from the host, by PID namespace.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::os::unix::fs::MetadataExt;
+
+use deposed_agent::procfs::{self, Stat};
 
 use crate::error::LabError;
 
@@ -24,18 +26,8 @@ impl PidNamespace {
 
     /// Returns the host pids of the live processes.
     pub(crate) fn processes(&self) -> Vec<u32> {
-        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        let within = pids.filter(|pid| {
-            fs::metadata(format!("/proc/{pid}/ns/pid")).is_ok_and(|ns| ns.ino() == self.number)
-        });
-        within.filter(|&pid| has_live_thread(pid)).collect()
+        let is_within = |pid: &u32| procfs::namespace(*pid, "pid") == Some(self.number);
+        let has_live_thread = |pid: &u32| Stat::of_threads(*pid).any(|thread| !thread.is_zombie());
+        procfs::pids().filter(is_within).filter(has_live_thread).collect()
     }
-}
-
-/// Returns false for a zombie.
-fn has_live_thread(pid: u32) -> bool {
-    let tasks = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
-    let mut statuses = tasks.filter_map(|task| fs::read_to_string(task.path().join("status")).ok());
-    statuses.any(|status| !status.lines().any(|line| line.starts_with("State:\tZ")))
 }

@@ -4,8 +4,7 @@
 //! in any busy store, and the load average counts tasks that the store does not wait behind. A store
 //! whose threads wait for each other is not starved, so the time for which they ran is taken off.
 
-use std::fs;
-
+use deposed_agent::procfs;
 use deposed_agent::watch::{CpuWaits, cpu_waits};
 use deposed_analysis::CpuWait;
 use deposed_core::Span;
@@ -50,11 +49,8 @@ impl CpuMeter {
 
 /// Samples this process, which has the built-in clients, and its children, among which are the others.
 pub(super) fn sample_clients() -> CpuWaits {
-    let mut pids = vec![std::process::id()];
-    for thread in fs::read_dir("/proc/self/task").into_iter().flatten().flatten() {
-        let children = fs::read_to_string(thread.path().join("children")).unwrap_or_default();
-        pids.extend(children.split_whitespace().filter_map(|pid| pid.parse::<u32>().ok()));
-    }
+    let mut pids = procfs::children(std::process::id());
+    pids.push(std::process::id());
     cpu_waits(&pids)
 }
 

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use deposed_agent::procfs;
 use deposed_lab::control::{Action, ControlClient};
 use nix::sched::{CloneFlags, setns};
 
@@ -15,15 +16,7 @@ use crate::support::{PROGRAM, eventually, kill_9, runs, succeeded};
 
 /// Children of a process, of all its threads.
 fn children(pid: u32) -> Vec<i32> {
-    let threads = fs::read_dir(format!("/proc/{pid}/task")).unwrap();
-    // A thread may end meanwhile.
-    let lists =
-        threads.flatten().flat_map(|thread| fs::read_to_string(thread.path().join("children")));
-    lists
-        .flat_map(|list| {
-            list.split_whitespace().map(|pid| pid.parse().unwrap()).collect::<Vec<i32>>()
-        })
-        .collect()
+    procfs::children(pid).into_iter().map(u32::cast_signed).collect()
 }
 
 /// Returns a process's mounted loop devices with their `diskseq`, which changes when a device is

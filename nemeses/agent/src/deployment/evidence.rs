@@ -16,7 +16,7 @@ use super::steps::processes_of;
 use crate::member::with_store_files;
 use crate::session::{CLIENT_MARKER, Session};
 use crate::sys::process::{ThreadStatus, has_root};
-use crate::sys::{files, process_tree};
+use crate::sys::{files, process_tree, procfs};
 use crate::{AgentError, Process, Request, Result};
 
 /// The time limit for compressing a service's data or its core dumps.
@@ -79,10 +79,8 @@ impl Request for InspectProcesses {
 }
 
 fn details(Process { pid, start_ticks }: Process) -> Option<ProcessDetails> {
-    let tasks = files::entries(format!("/proc/{pid}/task").as_ref());
-    let threads = Vec::from_iter(tasks.iter().filter_map(|task| ThreadStatus::read(task)));
-    let maps = fs::read(format!("/proc/{pid}/maps")).unwrap_or_default();
-    let maps = String::from_utf8_lossy(&maps);
+    let threads = Vec::from_iter(procfs::threads(pid).filter_map(ThreadStatus::of));
+    let maps = procfs::read(pid, "maps");
     let is_page = |line: &str| line.contains("/timekeeper-") && line.ends_with(".cell");
     // A process that is starting a program or is exiting has no stack.
     let sees_true_time = maps.contains("[stack]") && !maps.lines().any(is_page);
@@ -116,10 +114,7 @@ impl Request for ListProcessesUsing {
 }
 
 fn files_of(pid: u32) -> Vec<PathBuf> {
-    let read = |name| {
-        String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/{name}")).unwrap_or_default())
-            .into_owned()
-    };
+    let read = |name| procfs::read(pid, name);
     let mut paths = Vec::new();
     paths.extend(
         read("maps").lines().filter_map(|line| Some(PathBuf::from(&line[line.find('/')?..]))),

@@ -10,6 +10,7 @@ use nix::mount::{MsFlags, mount, umount};
 use serde::{Deserialize, Serialize};
 
 use crate::StateDir;
+use crate::sys::procfs;
 
 /// A mounted file system on a block device.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -171,10 +172,8 @@ impl FileSystem {
                 || on_it(dir.join("exe"))
                 || files.map(|entry| entry.path()).any(on_it)
         };
-        let entries = fs::read_dir("/proc").ok()?.flatten();
-        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
         // Evaluate `known` last, so that it covers children forked during the scan.
-        pids.filter(uses).find(|pid| !known(*pid))
+        procfs::pids().filter(uses).find(|pid| !known(*pid))
     }
 
     /// Shuts the file system down: pending writes are discarded, and all further I/O fails.

@@ -19,9 +19,8 @@ use serde_json::json;
 use super::filesystem::FileSystem;
 use super::unsynced::{Inventory, summarize};
 use crate::deployment::Steps;
-use crate::sys::files;
 use crate::sys::process::wait_until;
-use crate::sys::process_tree;
+use crate::sys::{files, process_tree, procfs};
 use crate::{AgentError, Observation, Primitive, Process, Result, StateDir};
 
 /// Length of the file that is written and not synced.
@@ -186,8 +185,7 @@ impl Primitive for PowerCut {
         if !self.processes.is_empty()
             && let Some(pid) = file_system.foreign_user(known)
         {
-            let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-            return Err(refused(format!("{} (pid {pid}) uses the same disk", name.trim())));
+            return Err(refused(format!("{} (pid {pid}) uses the same disk", procfs::name(pid))));
         }
         let canaries = UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos().to_string();
         Ok(PowerCutUndo {

@@ -12,8 +12,9 @@ use nix::sched::{CloneFlags, setns, unshare};
 use serde::{Deserialize, Serialize};
 
 use super::container::{Container, in_thread};
-use super::search::{mounts_of, namespace};
+use super::search::mounts_of;
 use crate::sys::process_tree;
+use crate::sys::procfs::namespace;
 use crate::{AgentError, Process, Result};
 
 /// The ways to a namespace. Its number alone is none, since the kernel gives that to the next one.

@@ -11,9 +11,8 @@ use std::time::{Duration, Instant};
 
 use super::ContainerId;
 use crate::Process;
-use crate::sys::files;
-use crate::sys::process::{ids_in, status_field};
-use crate::sys::process_tree::{self, Stat};
+use crate::sys::procfs::{self, Stat, namespace, read, status_field};
+use crate::sys::{files, process_tree};
 
 /// The time for which a search passes over the processes that it has found to be strangers.
 const MEMORY: Duration = Duration::from_millis(500);
@@ -41,14 +40,14 @@ impl<'a> Search<'a> {
 
     /// Returns the main process, once it runs the container's program. Until then it is the runtime's.
     pub(crate) fn look(&mut self) -> Option<Process> {
-        let mut pids: Vec<u32> = ids_in("/proc");
+        let mut pids = Vec::from_iter(procfs::pids());
         if self.since.elapsed() > MEMORY {
             self.strangers.clear();
             (self.old, self.since) = (pids.iter().copied().collect(), Instant::now());
         }
         pids.retain(|pid| !self.strangers.contains(pid));
         let mut candidates = Vec::new();
-        for stat in pids.into_iter().filter_map(Stat::of) {
+        for stat in pids.into_iter().filter_map(Stat::with_resources) {
             let pid = stat.process.pid;
             let is_entrant = has_parent_outside(&stat);
             if is_entrant && self.is_inside(&stat) && can_be_main(&stat) {
@@ -127,7 +126,7 @@ fn is_exec(stat: &Stat) -> bool {
 /// Finds the directory of a container's OCI bundle. conmon has it as an argument, and the shim of containerd
 /// works in it, or beside it.
 pub(super) fn bundle(main: Process) -> Option<PathBuf> {
-    let parent = Stat::of(main.pid)?.parent;
+    let parent = Stat::with_resources(main.pid)?.parent;
     if let Some(path) = arguments_of(parent).iter().skip_while(|word| *word != "-b").nth(1) {
         return Some(format!("/proc/{parent}/root{path}").into());
     }
@@ -155,15 +154,6 @@ pub(super) fn processes_of(main: Process) -> Vec<Process> {
     let mut processes = process_tree::select(&process_tree::all_with_resources(), is_root);
     processes.sort_by_key(|process| (*process != main, process.start_ticks, process.pid));
     processes
-}
-
-/// Returns the number of one of a process's namespaces, such as `net`.
-pub(super) fn namespace(pid: u32, kind: &str) -> Option<u64> {
-    Some(fs::metadata(format!("/proc/{pid}/ns/{kind}")).ok()?.ino())
-}
-
-pub(super) fn read(pid: u32, file: &str) -> String {
-    String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/{file}")).unwrap_or_default()).into()
 }
 
 fn arguments_of(pid: u32) -> Vec<String> {

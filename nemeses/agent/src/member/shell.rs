@@ -5,7 +5,7 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -22,10 +22,11 @@ use nix::unistd::{Gid, Uid, fchdir, setgid, setgroups, setuid};
 use serde_json::Value;
 
 use super::container::{Container, not_running};
-use super::search::{bundle, namespace, read};
+use super::search::bundle;
 use crate::Process;
 use crate::sys::files;
 use crate::sys::process::shell_status;
+use crate::sys::procfs::{self, namespace, read};
 
 /// The user namespace comes last, since there the agent has no rights over the others.
 const NAMESPACES: [&str; 7] = ["cgroup", "ipc", "uts", "net", "pid", "mnt", "user"];
@@ -113,8 +114,10 @@ fn enter(main: Process) -> io::Result<()> {
     std::os::unix::fs::chroot(".")?;
     fchdir(working)?;
     // The file shows ids as the user namespace of its reader has them.
-    let status = openat(directory, "status", OFlag::O_CLOEXEC, Mode::empty())?;
-    take_credentials(&io::read_to_string(File::from(status))?)?;
+    let mut status = Vec::new();
+    File::from(openat(directory, "status", OFlag::O_CLOEXEC, Mode::empty())?)
+        .read_to_end(&mut status)?;
+    take_credentials(&String::from_utf8_lossy(&status))?;
     Ok(prctl::set_dumpable(false)?)
 }
 
@@ -157,15 +160,15 @@ fn take_credentials(status: &str) -> io::Result<()> {
     /// `_LINUX_CAPABILITY_VERSION_3`.
     const VERSION: u32 = 0x2008_0522;
     let numbers = |name: &str, radix| {
-        let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
+        let line = procfs::field(status, name).unwrap_or_default();
         line.split_whitespace().flat_map(move |word| u64::from_str_radix(word, radix))
     };
     let effective = |name| numbers(name, 10).nth(1).map(|id| id as u32).ok_or_else(not_running);
     let mask = |name| numbers(name, 16).next().unwrap_or(0);
-    let uid = Uid::from_raw(effective("Uid:")?);
+    let uid = Uid::from_raw(effective("Uid")?);
     // Root regains the whole bounding set with each program.
-    let permitted = if uid.is_root() { mask("CapPrm:") & mask("CapBnd:") } else { 0 };
-    let bounding = if uid.is_root() { permitted } else { mask("CapBnd:") };
+    let permitted = if uid.is_root() { mask("CapPrm") & mask("CapBnd") } else { 0 };
+    let bounding = if uid.is_root() { permitted } else { mask("CapBnd") };
     for capability in (0..64_u64).filter(|bit| bounding >> bit & 1 == 0) {
         // SAFETY: the call takes only numbers.
         match Errno::result(unsafe { libc::prctl(libc::PR_CAPBSET_DROP, capability, 0, 0, 0) }) {
@@ -173,15 +176,15 @@ fn take_credentials(status: &str) -> io::Result<()> {
             Err(errno) => return Err(errno.into()),
         }
     }
-    set_groups(&Vec::from_iter(numbers("Groups:", 10).map(|id| Gid::from_raw(id as u32))))?;
-    setgid(Gid::from_raw(effective("Gid:")?))?;
+    set_groups(&Vec::from_iter(numbers("Groups", 10).map(|id| Gid::from_raw(id as u32))))?;
+    setgid(Gid::from_raw(effective("Gid")?))?;
     setuid(uid)?;
     let mut header = [VERSION, 0];
     // For each half of the bits: the effective, the permitted and the inheritable set.
     let sets = [permitted as u32, (permitted >> 32) as u32].map(|half| [half, half, 0]);
     // SAFETY: both arrays have the layout of this version, and outlive the call.
     Errno::result(unsafe { libc::syscall(libc::SYS_capset, header.as_mut_ptr(), sets.as_ptr()) })?;
-    if mask("NoNewPrivs:") == 1 {
+    if mask("NoNewPrivs") == 1 {
         prctl::set_no_new_privs()?;
     }
     Ok(())

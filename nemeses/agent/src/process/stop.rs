@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::deployment::{ServiceId, processes_of};
-use crate::sys::process::{signal_all, status_field, wait_until};
+use crate::sys::process::{signal_all, wait_until};
+use crate::sys::procfs::status_field;
 use crate::{Observation, Primitive, Process, ProcessStatus, Result, StateDir};
 
 /// The time that threads get to stop. A thread in a system call stops only when it returns.

@@ -7,6 +7,7 @@ pub(crate) mod permission;
 pub(crate) mod pid_file;
 pub(crate) mod process;
 pub(crate) mod process_tree;
+pub mod procfs;
 pub(crate) mod ptrace;
 pub(crate) mod rooted;
 pub(crate) mod sockets;

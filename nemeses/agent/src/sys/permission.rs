@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::{Command, Stdio};
 
-use crate::sys::process::status_mask;
+use crate::sys::procfs::status_mask;
 use crate::sys::ptrace;
 
 /// The number of the capability in `capabilities(7)`.

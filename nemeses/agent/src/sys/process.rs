@@ -13,6 +13,7 @@ use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
+use super::procfs::{self, Stat};
 use crate::{AgentError, Result};
 
 /// The longest wait for a process to load its program.
@@ -58,36 +59,6 @@ pub enum ProcessStatus {
     Running,
 }
 
-/// The name of a process is cut at 15 bytes, and so need not be UTF-8.
-fn read_lossily(path: &str) -> Option<String> {
-    Some(String::from_utf8_lossy(&fs::read(path).ok()?).into_owned())
-}
-
-/// Returns the fields of a `stat` file after the command name, which may contain spaces and
-/// parentheses. The state has index 0 and the start time index 19.
-fn fields(path: &str) -> Option<Vec<String>> {
-    let text = read_lossily(path)?;
-    let rest = &text[text.rfind(')')? + 2..];
-    Some(rest.split_whitespace().map(str::to_owned).collect())
-}
-
-/// Returns a field of the `status` file of a process or thread.
-pub(crate) fn status_field(pid: u32, name: &str) -> Option<String> {
-    let status = read_lossily(&format!("/proc/{pid}/status"))?;
-    status.lines().find_map(|line| Some(line.strip_prefix(name)?.strip_prefix(':')?.trim().into()))
-}
-
-/// Returns a field of that file which is a set of bits, such as `CapEff`.
-pub(crate) fn status_mask(pid: u32, name: &str) -> Option<u64> {
-    u64::from_str_radix(&status_field(pid, name)?, 16).ok()
-}
-
-/// Lists the processes in `/proc`, or the threads in `/proc/PID/task`.
-pub(crate) fn ids_in<T: std::str::FromStr>(directory: &str) -> Vec<T> {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
-}
-
 pub(crate) fn signal_all<'a>(
     processes: impl IntoIterator<Item = &'a Process>,
     signal: Signal,
@@ -110,9 +81,7 @@ pub(crate) fn wait_until(limit: Duration, mut condition: impl FnMut() -> bool) -
 impl Process {
     /// Returns the live process with this pid, if any.
     pub fn of(pid: u32) -> Option<Self> {
-        let fields = fields(&format!("/proc/{pid}/stat"))?;
-        let start_ticks = fields.get(19)?.parse().ok()?;
-        (!matches!(fields[0].as_str(), "Z" | "X")).then_some(Self { pid, start_ticks })
+        Stat::of_live(pid).map(|stat| stat.process)
     }
 
     /// Parses the line `PID START_TICKS` with which a service's main process registers.
@@ -128,7 +97,7 @@ impl Process {
 
     /// Returns the process group of a live process.
     pub fn group(self) -> Option<u32> {
-        self.is_alive().then(|| fields(&format!("/proc/{}/stat", self.pid)))??.get(2)?.parse().ok()
+        Stat::of_live(self.pid).filter(|stat| stat.process == self).map(|stat| stat.group)
     }
 
     /// Returns the entries `NAME=value` with which it was started, each ended by a zero byte. A process that has
@@ -147,18 +116,9 @@ impl Process {
                 (file.read_to_end(&mut entries), file.read_at(&mut [0], 0)),
                 (Ok(1..), Ok(1))
             );
-            is_whole || !self.may_have_environment()
+            is_whole || !Stat::of(self.pid).is_some_and(|stat| stat.may_have_environment)
         });
         entries
-    }
-
-    fn may_have_environment(self) -> bool {
-        let fields = fields(&format!("/proc/{}/stat", self.pid)).unwrap_or_default();
-        // They are numbered as in proc_pid_stat(5).
-        let [vsize, start_code, env_start, env_end] = [23, 26, 50, 51]
-            .map(|number: usize| fields.get(number - 3).map_or("0", String::as_str));
-        let is_loading_program = vsize != "0" && start_code == "0";
-        is_loading_program || env_start != env_end
     }
 
     /// Signals a live process, and its whole process group if it is the leader.
@@ -193,21 +153,14 @@ impl Process {
 
     /// Returns the current scheduling state.
     pub fn status(self) -> ProcessStatus {
-        if !self.is_alive() {
-            return ProcessStatus::Gone;
+        let mut threads = Stat::of_threads(self.pid).peekable();
+        if !self.is_alive() || threads.peek().is_none() {
+            ProcessStatus::Gone
+        } else if threads.all(|thread| matches!(thread.state, 'T' | 't')) {
+            ProcessStatus::Stopped
+        } else {
+            ProcessStatus::Running
         }
-        let Ok(tasks) = fs::read_dir(format!("/proc/{}/task", self.pid)) else {
-            return ProcessStatus::Gone;
-        };
-        for task in tasks.flatten() {
-            let dir = task.path();
-            // Skip threads that have just exited.
-            let Some(fields) = fields(&format!("{}/stat", dir.display())) else { continue };
-            if !matches!(fields[0].as_str(), "T" | "t") {
-                return ProcessStatus::Running;
-            }
-        }
-        ProcessStatus::Stopped
     }
 }
 
@@ -227,25 +180,22 @@ pub struct ThreadStatus {
 }
 
 impl ThreadStatus {
-    /// Reads the thread with this directory in `/proc`. Returns `None` once it has exited.
-    pub(crate) fn read(directory: &Path) -> Option<Self> {
-        let text = fs::read(directory.join("status")).ok()?;
-        let text = String::from_utf8_lossy(&text);
-        let field = |name: &str| {
-            text.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next())
-        };
-        let number = |name| field(name).and_then(|value| value.parse().ok()).unwrap_or(0);
-        let state = field("State:").filter(|state| !matches!(*state, "Z" | "X"))?;
-        let tracer = Path::new("/proc").join(number("TracerPid:").to_string());
-        let is_traced = number("TracerPid:") != 0;
-        let is_running = |status: String| !status.lines().any(|line| line.starts_with("State:\tS"));
+    /// Reads a thread. Returns `None` once it has exited.
+    pub(crate) fn of(tid: u32) -> Option<Self> {
+        let text = procfs::read(tid, "status");
+        let field = |name| procfs::field(&text, name);
+        let number = |name| field(name).and_then(|value| value.parse::<u64>().ok()).unwrap_or(0);
+        let state = field("State").filter(|state| !state.starts_with(['Z', 'X']))?;
+        let tracer = number("TracerPid");
+        let is_traced = tracer != 0;
         Some(Self {
             has_busy_tracer: is_traced
-                && fs::read_to_string(tracer.join("status")).is_ok_and(is_running),
-            is_stopped: matches!(state, "T" | "t"),
-            is_held: state == "t",
+                && procfs::status_field(tracer, "State")
+                    .is_some_and(|state| !state.starts_with('S')),
+            is_stopped: state.starts_with(['T', 't']),
+            is_held: state.starts_with('t'),
             is_traced,
-            switches: number("voluntary_ctxt_switches:") + number("nonvoluntary_ctxt_switches:"),
+            switches: number("voluntary_ctxt_switches") + number("nonvoluntary_ctxt_switches"),
         })
     }
 }
@@ -279,16 +229,15 @@ pub(crate) fn user_of(target: &Path) -> Option<u32> {
         links.push(format!("/proc/{pid}/cwd").into());
         links.iter().any(|link| fs::read_link(link).is_ok_and(|open| open.starts_with(target)))
     };
-    ids_in("/proc").into_iter().find(uses)
+    procfs::pids().find(uses)
 }
 
 /// Names a process for the user: `etcd (pid 71, unit etcd.service)`.
 pub(crate) fn describe(pid: u32) -> String {
-    let read = |name| fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap_or_default();
-    let cgroups = read("cgroup");
+    let cgroups = procfs::read(pid, "cgroup");
     let unit = cgroups.split(['/', '\n']).rfind(|part| part.ends_with(".service"));
     let unit = unit.map(|unit| format!(", unit {unit}")).unwrap_or_default();
-    format!("{} (pid {pid}{unit})", read("comm").trim())
+    format!("{} (pid {pid}{unit})", procfs::name(pid))
 }
 
 #[cfg(test)]

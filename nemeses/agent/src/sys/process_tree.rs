@@ -2,60 +2,23 @@
 //! module to follow later forks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 
+use super::procfs::{self, Stat};
 use crate::Process;
-
-/// The relevant fields of `/proc/PID/stat`.
-pub(crate) struct Stat {
-    pub(crate) process: Process,
-    pub(crate) parent: u32,
-    pub(crate) session: u32,
-    /// Whether its first thread has exited.
-    is_zombie: bool,
-    /// Whether it has executed a program since it was forked.
-    pub(crate) has_own_program: bool,
-}
-
-impl Stat {
-    pub(crate) fn of(pid: u32) -> Option<Self> {
-        parse_stat(&String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/stat")).ok()?))
-    }
-}
-
-fn parse_stat(text: &str) -> Option<Stat> {
-    // The command name may itself contain parentheses.
-    let pid = text.split(' ').next()?.parse().ok()?;
-    let words: Vec<&str> = text.rsplit_once(") ")?.1.split(' ').collect();
-    let number = |index: usize| words.get(index)?.parse::<u64>().ok();
-    let is_zombie = matches!(*words.first()?, "Z" | "X" | "x");
-    if is_zombie && number(17)? <= 1 {
-        return None;
-    }
-    let process = Process { pid, start_ticks: number(19)? };
-    let (parent, session) = (number(1)? as u32, number(3)? as u32);
-    let has_own_program = number(6)? & libc::PF_FORKNOEXEC as u64 == 0;
-    Some(Stat { process, parent, session, is_zombie, has_own_program })
-}
 
 /// Reads all live processes of this pid namespace.
 fn all() -> Vec<Stat> {
-    all_with_resources().into_iter().filter(|stat| !stat.is_zombie).collect()
+    procfs::pids().filter_map(Stat::of_live).collect()
 }
 
 /// Also reads the zombies that still have other threads, and so hold their files and ports.
 pub(crate) fn all_with_resources() -> Vec<Stat> {
-    let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
-    let pids = entries.flatten().filter_map(|entry| {
-        entry.file_name().to_str().filter(|name| name.starts_with(|c: char| c.is_ascii_digit()))?;
-        fs::read(entry.path().join("stat")).ok()
-    });
-    pids.filter_map(|bytes| parse_stat(&String::from_utf8_lossy(&bytes))).collect()
+    procfs::pids().filter_map(Stat::with_resources).collect()
 }
 
 /// Returns the session of a live process.
 pub(crate) fn session_of(process: Process) -> Option<u32> {
-    let stat = Stat::of(process.pid)?;
+    let stat = Stat::with_resources(process.pid)?;
     (stat.process == process).then_some(stat.session)
 }
 
@@ -131,7 +94,7 @@ mod tests {
             "{pid} (a) b (c) S {parent} {pid} {session} 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 777 1 1 1 \
              1 1 4242 0 0"
         );
-        parse_stat(&text).unwrap()
+        Stat::parse(&text).unwrap()
     }
 
     #[test]
@@ -145,8 +108,8 @@ mod tests {
     }
 
     #[test]
-    fn zombies_are_ignored() {
-        assert!(parse_stat("7 (sh) Z 1 7 7 0 -1 0").is_none());
-        assert!(parse_stat("7").is_none());
+    fn a_truncated_stat_is_ignored() {
+        assert!(Stat::parse("7 (sh) Z 1 7 7 0 -1 0").is_none());
+        assert!(Stat::parse("7").is_none());
     }
 }

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use libc::user_regs_struct as Registers;
 
-use super::process::{Process, status_field, wait_until};
+use super::process::{Process, wait_until};
+use super::procfs::status_field;
 
 /// A thread id.
 pub(crate) type Tid = libc::pid_t;
@@ -324,7 +325,7 @@ pub(crate) fn change_syscall(tid: Tid, number: u64) -> io::Result<()> {
 pub(crate) fn duplicate_descriptor(tid: Tid, fd: u64) -> io::Result<File> {
     // SAFETY: a result that is no error is a new descriptor, which nothing else owns.
     let own = |result| check(result).map(|()| unsafe { File::from_raw_fd(result as RawFd) });
-    let pid = status_field(tid.cast_unsigned(), "Tgid").and_then(|pid| pid.parse::<Tid>().ok());
+    let pid = status_field(tid, "Tgid").and_then(|pid| pid.parse::<Tid>().ok());
     // SAFETY: pidfd_open takes two numbers and touches no memory.
     let process = own(unsafe { libc::syscall(libc::SYS_pidfd_open, pid.unwrap_or(tid), 0) })?;
     // SAFETY: pidfd_getfd takes three numbers and touches no memory.

@@ -8,7 +8,8 @@ use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
-use super::process::{status_field, wait_until};
+use super::process::wait_until;
+use super::procfs::status_field;
 
 /// The name of the timekeeper of the clients that run on a node.
 pub const CLIENTS_TIMEKEEPER: &str = "timekeeper-clients";

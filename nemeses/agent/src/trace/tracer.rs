@@ -17,7 +17,7 @@ use super::interference::Interference;
 use super::listing::Listing;
 use super::operation::{Decoder, Operation};
 use super::{Action, Call, Hit, Point, Report, Trace, TracedService, Trigger, When, subject};
-use crate::sys::process::{ids_in, status_field};
+use crate::sys::procfs::{self, status_field};
 use crate::sys::ptrace::{self, Event, SyscallStop, Tid};
 use crate::sys::{files, process_tree};
 use crate::{AgentError, Process, Result};
@@ -87,7 +87,7 @@ struct State {
 impl State {
     /// Returns whether a thread is a shell, or descends from one within the services.
     fn is_in_script(&self, tid: Tid) -> bool {
-        let parent = |tid: &Tid| status_field(tid.cast_unsigned(), "PPid")?.parse().ok();
+        let parent = |tid: &Tid| status_field(*tid, "PPid")?.parse().ok();
         let lineage = std::iter::successors(Some(tid), parent);
         lineage.take_while(|tid| self.threads.contains_key(tid)).any(|tid| {
             let program = fs::read_link(format!("/proc/{tid}/exe")).unwrap_or_default();
@@ -169,7 +169,7 @@ impl Tracer {
         loop {
             let before = seen.len();
             for process in process_tree::with_descendants(roots) {
-                for tid in ids_in(&format!("/proc/{}/task", process.pid)) {
+                for tid in Vec::from_iter(procfs::threads(process.pid).map(u32::cast_signed)) {
                     if seen.insert(tid) {
                         self.attach_thread(tid)?;
                     }

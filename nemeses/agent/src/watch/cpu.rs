@@ -1,9 +1,10 @@
 //! Reads for how long threads have waited for a processor.
 
 use std::collections::BTreeMap;
-use std::fs;
 
 use serde::{Deserialize, Serialize};
+
+use crate::sys::procfs;
 
 /// The nanoseconds that a thread has spent since its start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,12 +21,11 @@ pub type CpuWaits = BTreeMap<u32, ThreadTimes>;
 /// Returns the times of all threads of some processes, from the kernel's `schedstat`. Threads that
 /// have ended are left out, and so are all on a kernel without `CONFIG_SCHED_INFO`.
 pub fn cpu_waits(pids: &[u32]) -> CpuWaits {
-    let threads = pids.iter().flat_map(|pid| fs::read_dir(format!("/proc/{pid}/task"))).flatten();
-    let times = |thread: fs::DirEntry| {
-        let text = fs::read_to_string(thread.path().join("schedstat")).ok()?;
+    let times = |pid: u32, tid: u32| {
+        let text = procfs::read(pid, &format!("task/{tid}/schedstat"));
         let mut fields = text.split(' ').map(|field| field.parse().ok());
-        let times = ThreadTimes { ran_ns: fields.next()??, waited_ns: fields.next()?? };
-        Some((thread.file_name().to_str()?.parse().ok()?, times))
+        Some((tid, ThreadTimes { ran_ns: fields.next()??, waited_ns: fields.next()?? }))
     };
-    threads.flatten().filter_map(times).collect()
+    let of_threads = |&pid: &u32| procfs::threads(pid).filter_map(move |tid| times(pid, tid));
+    pids.iter().flat_map(of_threads).collect()
 }

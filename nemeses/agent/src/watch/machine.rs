@@ -11,6 +11,9 @@ use serde::{Deserialize, Serialize};
 use crate::Process;
 use crate::member::with_store_files;
 use crate::sys::machine::{DiskSpace, cgroup_mount};
+use crate::sys::procfs::{self, CpuTicks};
+
+const TICK_US: u64 = 10_000;
 
 /// The state of a node at one moment. A value is `None` if the kernel does not report it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,13 +47,13 @@ impl MachineReading {
             let text = files.iter().find_map(|file| fs::read_to_string(file).ok())?;
             text.lines().next()?.rsplit_once("total=")?.1.parse().ok()
         };
-        let resident_kib =
-            |process: &Process| number(format!("/proc/{}/status", process.pid), "VmRSS:");
+        let busy_us = || Some(CpuTicks::now()?.busy * TICK_US);
+        let resident_bytes = |process: &Process| procfs::resident_bytes(process.pid);
         let least_free = || Ok(data.iter().filter_map(|path| DiskSpace::free_bytes_at(path)).min());
         Self {
             cpu_us: number(cgroup.join("cpu.stat"), "usage_usec").or_else(busy_us),
-            store_memory_bytes: processes.iter().filter_map(resident_kib).sum::<u64>() << 10,
-            free_memory_bytes: number("/proc/meminfo", "MemAvailable:").map(|kib| kib << 10),
+            store_memory_bytes: processes.iter().filter_map(resident_bytes).sum(),
+            free_memory_bytes: procfs::available_memory_bytes(),
             free_disk_bytes: with_store_files(least_free).unwrap_or_default(),
             cpu_pressure_us: pressure("cpu"),
             memory_pressure_us: pressure("memory"),
@@ -65,15 +68,4 @@ fn number(file: impl AsRef<Path>, key: &str) -> Option<u64> {
     let text = fs::read_to_string(file).ok()?;
     let mut lines = text.lines().map(str::split_whitespace);
     lines.find_map(|mut words| (words.next() == Some(key)).then(|| words.next()?.parse().ok()))?
-}
-
-/// Reads the time for which the machine's processors were neither idle nor waiting for I/O.
-fn busy_us() -> Option<u64> {
-    const TICK_US: u64 = 10_000;
-    let text = fs::read_to_string("/proc/stat").ok()?;
-    let ticks = Vec::from_iter(
-        text.lines().next()?.split_whitespace().filter_map(|word| word.parse::<u64>().ok()),
-    );
-    let [user, nice, system, _idle, _iowait, irq, softirq, ..] = ticks[..] else { return None };
-    Some((user + nice + system + irq + softirq) * TICK_US)
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::node::{Node, steps, until};
 use deposed_agent::disk::{Corruption, Damage, DiskFull, PowerCut};
-use deposed_agent::{FaultRequest, Process, Spec};
+use deposed_agent::{FaultRequest, Process, Spec, procfs};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
@@ -359,11 +359,8 @@ impl Machine {
     fn reboot(&self, node: &mut Node) {
         node.kill_agent();
         let state = node.state().volatile().display().to_string();
-        let all = std::fs::read_dir("/proc").unwrap().flatten();
-        for entry in all {
-            let words = std::fs::read_to_string(entry.path().join("cmdline")).unwrap_or_default();
-            let pid = entry.file_name().to_str().and_then(|name| name.parse().ok());
-            if let Some(process) = pid.filter(|_| words.contains(&state)).and_then(Process::of) {
+        for process in procfs::pids().filter_map(Process::of) {
+            if procfs::read(process.pid, "cmdline").contains(&state) {
                 process.signal(Signal::SIGKILL).unwrap();
                 until("it is dead", || !process.is_alive());
             }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use deposed_agent::{
     EndSession, FaultReply, FaultRequest, Journal, Process, ProcessStatus, Spec, StateDir, Stop,
+    procfs,
 };
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
@@ -170,10 +171,8 @@ fn killed_watchdog_is_replaced() {
     connection.stop(&target);
     let state = node.state().volatile().display().to_string();
     let watchdog = || {
-        let mut all = std::fs::read_dir("/proc").unwrap().flatten();
-        all.find_map(|entry| {
-            let words = std::fs::read_to_string(entry.path().join("cmdline")).ok()?;
-            let pid = entry.file_name().to_str()?.parse().ok()?;
+        procfs::pids().find_map(|pid| {
+            let words = procfs::read(pid, "cmdline");
             (words.contains(&state) && words.ends_with("watchdog\0")).then(|| Process::of(pid))?
         })
     };

@@ -4,13 +4,13 @@
 //! its environment, which its descendants inherit, and a process group of its own. A process escapes
 //! only if it leaves the group and also clears its environment.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use deposed_agent::Process;
 use deposed_agent::session::CLIENT_MARKER;
+use deposed_agent::{Process, procfs};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
@@ -55,9 +55,8 @@ pub(super) fn signal_marked(marker: &str, leader: Option<u32>, signal: Signal) {
         environment.split(|&byte| byte == 0).any(|entry| entry == variable.as_bytes())
     };
     for _ in 0..2 {
-        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        let marked = Vec::from_iter(pids.filter(|&pid| Some(pid) != leader).filter(is_marked));
+        let marked =
+            Vec::from_iter(procfs::pids().filter(|&pid| Some(pid) != leader).filter(is_marked));
         if marked.is_empty() {
             return;
         }

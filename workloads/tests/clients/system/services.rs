@@ -1,5 +1,6 @@
 //! Starting, tracking and stopping services.
 
+use deposed_agent::Process;
 use deposed_core::{Command, Primary, System, quote};
 
 use super::fixture::{Fixture, IDLE};
@@ -34,8 +35,7 @@ async fn track(mounts: &str, children: &str) -> Option<String> {
     .await;
     f.teardown().await;
     for pid in children.lines() {
-        let status = std::fs::read_to_string(format!("/proc/{pid}/status"));
-        assert!(!status.is_ok_and(|status| !status.contains("State:\tZ")), "{pid} is alive");
+        assert!(Process::of(pid.parse().unwrap()).is_none(), "{pid} is alive");
     }
     Some(new).filter(|cgroup| !cgroup.is_empty())
 }

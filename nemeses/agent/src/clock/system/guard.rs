@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use crate::{AgentError, Result};
+use crate::Result;
+use crate::sys::procfs::{boot_id, status_mask};
 
 /// The action named in a refusal.
 pub(super) const ATTEMPTED: &str = "set the clock of this machine";
@@ -36,13 +37,10 @@ pub(super) struct Environment {
 impl Environment {
     /// Collects the facts, changing nothing.
     pub(super) fn detect() -> Result<Self> {
-        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let effective = status.lines().find_map(|line| line.strip_prefix("CapEff:"));
-        let effective = effective.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok());
         let pid = link("/proc/self/ns/pid");
         Ok(Self {
             boot_id: boot_id()?,
-            effective: effective.unwrap_or_default(),
+            effective: status_mask("self", "CapEff").unwrap_or_default(),
             namespaces: INITIAL_NAMESPACES
                 .iter()
                 .map(|(kind, _)| link(&format!("/proc/self/ns/{kind}")))
@@ -62,12 +60,6 @@ impl Environment {
                 .collect(),
         })
     }
-}
-
-/// Returns the kernel's boot id, which is the same in all of its containers.
-pub(super) fn boot_id() -> Result<String> {
-    let path = "/proc/sys/kernel/random/boot_id".as_ref();
-    Ok(fs::read_to_string(path).map_err(AgentError::at("read", path))?.trim().to_owned())
 }
 
 fn link(path: &str) -> String {

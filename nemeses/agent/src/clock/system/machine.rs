@@ -6,7 +6,8 @@ use std::time::Duration;
 use nix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
-use super::guard::{self, Environment, boot_id};
+use super::guard::{self, Environment};
+use crate::sys::procfs::boot_id;
 use crate::{AgentError, Result};
 
 /// The number of attempts to read the clocks; the fastest is used.

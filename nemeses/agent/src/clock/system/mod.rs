@@ -22,7 +22,7 @@ use serde_json::json;
 
 use crate::clock::{ClockChange, ClockKind, Setting, now_ns};
 use crate::process::stop::stop;
-use crate::sys::files;
+use crate::sys::{files, procfs};
 use crate::{AgentError, Observation, Primitive, Process, ProcessStatus, Result, StateDir};
 use machine::{Clocks, Discipline, Machine, RealMachine};
 
@@ -196,7 +196,7 @@ impl Primitive for SystemClock {
         let running = running.map(|daemon| {
             format!(
                 "{} (pid {}) is running and may correct the clock",
-                sync::name(daemon.pid),
+                procfs::name(daemon.pid),
                 daemon.pid
             )
         });
@@ -241,7 +241,7 @@ impl Primitive for SystemClock {
             && reading.offset_ns.unsigned_abs() > reading.error_ns + RESTORED_TOLERANCE_NS;
         let summary = match paused {
             _ if wrong => format!("the machine's clock is still {reading}"),
-            Some(daemon) => format!("{} is still stopped", sync::name(daemon.pid)),
+            Some(daemon) => format!("{} is still stopped", procfs::name(daemon.pid)),
             None => format!("the machine's clock {reading}"),
         };
         let figures = json!({ "offset_ns": reading.offset_ns, "error_ns": reading.error_ns });
@@ -376,7 +376,7 @@ mod tests {
 
     #[test]
     fn controller_machine_is_refused() {
-        let others = BTreeSet::from([guard::boot_id().unwrap()]);
+        let others = BTreeSet::from([procfs::boot_id().unwrap()]);
         let wall = SystemClock { others, change: ClockChange::Jump { offset_ms: 1 } };
         let dir = tempfile::tempdir().unwrap();
         let state = StateDir::new(dir.path().join("run"), dir.path().join("lib"));

@@ -8,7 +8,7 @@ use libc::user_regs_struct as Registers;
 
 use super::error::Error;
 use crate::Process;
-use crate::sys::process::{ids_in, status_field, status_mask};
+use crate::sys::procfs::{self, status_field, status_mask};
 use crate::sys::ptrace::{self, Tid, Wait};
 
 /// The timeout for a thread to stop, which disk I/O or vfork can delay.
@@ -72,7 +72,7 @@ fn take_back(pid: u32, tid: Tid) -> io::Result<()> {
             Some(Wait::Gone) => return Ok(()),
             Some(stop) => {
                 owes_stop |= stop == Wait::Signal(libc::SIGSTOP);
-                let pending = status_mask(tid.cast_unsigned(), "SigPnd").unwrap_or(0);
+                let pending = status_mask(tid, "SigPnd").unwrap_or(0);
                 let has_pending_trap = pending & (1 << (libc::SIGTRAP - 1)) != 0;
                 if !has_pending_trap {
                     break;
@@ -98,7 +98,7 @@ impl Stopped {
         let mut ended = BTreeSet::new();
         // Running threads can spawn more, so repeat until no new one appears.
         loop {
-            let mut new: Vec<Tid> = ids_in(&format!("/proc/{pid}/task"));
+            let mut new = Vec::from_iter(procfs::threads(pid).map(u32::cast_signed));
             if new.is_empty() {
                 return Err(Error::Gone { pid });
             }
@@ -187,7 +187,7 @@ pub(super) struct Borrowed {
 impl Borrowed {
     /// Borrows a thread that is stopped outside a system call.
     pub(super) fn new(tid: Tid, instruction: u64) -> Result<Self, Error> {
-        let pid = status_field(tid.cast_unsigned(), "Tgid").and_then(|pid| pid.parse().ok());
+        let pid = status_field(tid, "Tgid").and_then(|pid| pid.parse().ok());
         let pid = pid.ok_or(Error::Gone { pid: tid.cast_unsigned() })?;
         let failed = failed(pid, "borrow a thread");
         let saved = ptrace::registers(tid).map_err(&failed)?;

@@ -5,8 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::Process;
-use crate::sys::files;
-use crate::sys::process_tree::{self, Stat};
+use crate::sys::procfs::Stat;
+use crate::sys::{files, process_tree};
 
 /// The environment variable that every process of a service inherits, with its run directory.
 pub(super) const SERVICE_MARKER: &str = "DEPOSED_SERVICE";

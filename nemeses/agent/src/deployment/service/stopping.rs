@@ -14,7 +14,7 @@ use super::status::ExitStatus;
 use crate::command::run_shell;
 use crate::deployment::id::ServiceId;
 use crate::session::Session;
-use crate::sys::process::status_field;
+use crate::sys::procfs::status_field;
 use crate::{Process, Request, Result};
 
 /// The time in which processes must be gone after SIGKILL.
