@@ -13,6 +13,8 @@ mod histories;
 mod random;
 #[path = "../tests/simulator/mod.rs"]
 mod simulator;
+#[path = "../benches/histories/strings.rs"]
+mod strings;
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -25,6 +27,7 @@ use deposed_history::{Header, History, Op, OpType, Process, ReadOptions, Value, 
 use histories::{Shape, registers};
 use random::Random;
 use simulator::{Isolation, Simulation};
+use strings::strings;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -86,6 +89,7 @@ fn rows() -> Vec<Row> {
                 &[("enqueue", 7), ("enqueue", 8), ("dequeue", 8), ("dequeue", 7)],
             )
         })),
+        row("kv", "unique appends, 50 clients, 10 keys", || strings(100_000, 50, 10, 42)),
         store("list-append", "serializable store", StrictSerializable, strict, 1_000_000),
         store("list-append", "snapshot store", Snapshot, "snapshot-isolation", 100_000),
         invalid(store("list-append", "snapshot store", Snapshot, strict, 100_000)),

@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use deposed_checkers::linearizable::models::Kv;
 use deposed_checkers::{
     Analysis, Budget, Checker, Consistency, Linearizable, ListAppend, ModelKind, RwRegister,
     Staleness, Verdict,
@@ -261,7 +262,8 @@ fn checks_can_be_interrupted_in_every_phase() {
     let cases: Vec<(Box<dyn Checker>, History)> = vec![
         (cas_register(), registers(unique)),
         (cas_register(), registers(few)),
-        (Box::new(Linearizable::new(ModelKind::Kv)), strings(scaled(200_000), 5, 1, 1)),
+        (Box::new(Linearizable::new(ModelKind::Kv)), strings(scaled(50_000), 5, 1, 1)),
+        (Box::new(Linearizable::with_model(Kv)), strings(scaled(200_000), 5, 1, 1)),
         (Box::new(Staleness::default()), registers(unique)),
         (transactions(false, "strict-serializable"), of(strict, false)),
         (transactions(false, "snapshot-isolation"), of(strict, false)),

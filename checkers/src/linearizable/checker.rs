@@ -11,7 +11,7 @@ use super::register::versions::without_versions;
 use super::search::effort::easy_keys_first;
 use super::search_checker::{LockChecker, SearchChecker};
 use super::time::Time;
-use super::{unique_queue, unique_registers};
+use super::{unique_appends, unique_queue, unique_registers};
 use crate::analysis::counted;
 use crate::{Analysis, Anomaly, Budget, Checker, Undecided, Waived};
 
@@ -78,7 +78,9 @@ impl Linearizable {
         match kind {
             ModelKind::Register => Self::register(Register::new(false)),
             ModelKind::CasRegister => Self::register(Register::new(true)),
-            ModelKind::Kv => Self::with_model(Kv).keyed(true),
+            ModelKind::Kv => {
+                Self::with_checker(SearchChecker::after(unique_appends::decide, Kv)).keyed(true)
+            }
             ModelKind::MultiRegister => Self::multi_register(MultiRegister::default()),
             ModelKind::Mutex => Self::with_model(Mutex),
             ModelKind::Lock => Self::with_checker(LockChecker),

@@ -13,7 +13,7 @@ use super::time::Time;
 use super::verify::{ReplayError, VerifyError, replay, verify};
 use super::witness::classify::classify;
 use super::witness::explain::explain_dead_ends;
-use super::witness::minimize::{minimize, minimize_window};
+use super::witness::minimize::{minimize, minimize_part, minimize_window};
 use super::witness::window::find_illegal_window;
 use super::witness::{Draft, Witness};
 use crate::analysis::CHECKER_BUG;
@@ -172,6 +172,22 @@ pub(crate) fn refute_window<M: Reductions>(
     let share = || scope.budget.share(REDUCTION_SHARE);
     let window = find_illegal_window(&mut automaton, &entries, &share()).ok()??;
     let draft = minimize_window(&mut automaton, &entries, window, &share());
+    let scope = Scope { budget: &share(), ..scope };
+    report_draft(model, scope, &mut automaton, &entries, &draft).violation()
+}
+
+/// Looks for a violation in the part of the history that `is_kept`, and returns it once verified.
+/// The other operations must be reads or dispensable.
+pub(super) fn refute_part<M: Reductions>(
+    model: &M,
+    scope: Scope<'_>,
+    (mut automaton, entries): (impl Automaton, Entries),
+    is_kept: impl Fn(EntryId) -> bool,
+) -> Option<Decision> {
+    let share = || scope.budget.share(MINIMIZATION_SHARE);
+    let mut part = Draft::whole(&entries);
+    part.ops.retain(|op| is_kept(op.original));
+    let draft = minimize_part(&mut automaton, &part, &share())?;
     let scope = Scope { budget: &share(), ..scope };
     report_draft(model, scope, &mut automaton, &entries, &draft).violation()
 }

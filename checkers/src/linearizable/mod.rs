@@ -18,9 +18,9 @@
 //!
 //! The history is split by key, and each object goes through these steps until one decides it:
 //!
-//! 1. for registers and queues whose values are unique, as the workloads make them, a graph of the
-//!    order that operations must have, in O(n log n) time (`register`, `unique_queue`), or for
-//!    several registers the graph of transactions (`unique_registers`);
+//! 1. for registers, queues and strings whose values are unique, as the workloads make them, a graph
+//!    of the order that operations must have, in O(n log n) time (`register`, `unique_queue`,
+//!    `unique_appends`), or for several registers the graph of transactions (`unique_registers`);
 //! 2. a search of bounded size (`search`);
 //! 3. a look for a violation within a short window (`witness::window`);
 //! 4. a search for the rest of the budget.
@@ -42,6 +42,7 @@ mod search_checker;
 #[cfg(test)]
 mod tests;
 mod time;
+mod unique_appends;
 mod unique_queue;
 mod unique_registers;
 mod verify;

@@ -29,7 +29,7 @@ use crate::graph::{Graph, Node, Relation};
 use crate::linearizable::time::Time;
 
 /// The result of checking a register by its precedence graph.
-pub(super) enum GraphOutcome {
+pub(crate) enum GraphOutcome {
     /// A linearization.
     Linearizable(Vec<OpId>),
     Violation(Violation),
@@ -38,7 +38,7 @@ pub(super) enum GraphOutcome {
 }
 
 /// A reason that no linearization exists.
-pub(super) enum Violation {
+pub(crate) enum Violation {
     /// `observer` saw a value that was never written.
     Unwritten { observer: OpId },
     /// `observer` returned before any write of its value was invoked. This also applies when values
@@ -53,7 +53,7 @@ pub(super) enum Violation {
 }
 
 /// Decides one register by its precedence graph, if it has one.
-pub(super) fn check_precedence(register: &RegisterHistory) -> GraphOutcome {
+pub(crate) fn check_precedence(register: &RegisterHistory) -> GraphOutcome {
     let Some(clusters) = Clusters::new(register) else {
         return not_yet_written(register).map_or(GraphOutcome::Undecided, GraphOutcome::Violation);
     };

@@ -24,10 +24,10 @@ use crate::{AnomalyKind, EdgeKind};
 
 /// A proof of non-linearizability.
 #[derive(Debug)]
-pub(super) struct Proof {
+pub(crate) struct Proof {
     pub(super) kind: AnomalyKind,
     /// The witness. A cas whose precondition is irrelevant appears as a write.
-    pub(super) ops: BTreeMap<OpId, Action>,
+    pub(crate) ops: BTreeMap<OpId, Action>,
     /// Ordering constraints that cannot all hold.
     pub(super) steps: Vec<Step>,
     pub(super) conclusion: Conclusion,
@@ -66,7 +66,7 @@ pub(super) enum Conclusion {
 
 /// Proves a violation that was found in `register`. Returns `None` if the argument
 /// is incomplete.
-pub(super) fn prove(register: &RegisterHistory, violation: Violation) -> Option<Proof> {
+pub(crate) fn prove(register: &RegisterHistory, violation: Violation) -> Option<Proof> {
     if let Violation::NotYetWritten { observer } = violation {
         return prove_not_yet_written(register, observer);
     }

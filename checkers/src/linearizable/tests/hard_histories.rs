@@ -3,8 +3,9 @@
 
 use deposed_history::{Header, History, Op, OpType, Process, Value};
 
-use super::oracle::{executed, history};
+use super::oracle::{Spec as _, executed, history};
 use super::other_models::KvSpec;
+use crate::linearizable::models::Kv;
 use crate::random::Random;
 use crate::{Checker, Linearizable, ModelKind, Verdict};
 
@@ -222,7 +223,78 @@ fn lock_owners_named_by_acquire_results() {
 fn strings_among_concurrent_appends() {
     let spec = KvSpec { unique: true, puts: false };
     let calls = executed(&spec, &mut Random::new(1), 10, 500, 0);
-    assert_eq!(verdict_on(ModelKind::Kv, &history(&spec, &calls)), Verdict::Valid);
+    let search = Linearizable::with_model(Kv).keyed(true);
+    let analysis = search.check(&history(&spec, &calls), &super::small_budget(20_000));
+    assert_eq!(analysis.verdict, Verdict::Valid);
+}
+
+#[test]
+fn unique_appends_of_fifty_clients() {
+    let spec = KvSpec { unique: true, puts: true };
+    for info_percent in [0, 10, 50] {
+        let calls = executed(&spec, &mut Random::new(1), 50, 2_000, info_percent);
+        assert_eq!(verdict_on(ModelKind::Kv, &history(&spec, &calls)), Verdict::Valid);
+    }
+}
+
+#[test]
+fn wrong_gets_among_unique_appends_of_twenty_clients() {
+    let spec = KvSpec { unique: true, puts: true };
+    let mut violations = 0;
+    for seed in 0..100 {
+        let mut random = Random::new(seed);
+        let mut calls = executed(&spec, &mut random, 20, 300, seed % 2 * 10);
+        for call in &mut calls[200..] {
+            if random.chance(5) {
+                spec.corrupt(&mut call.op, &mut random);
+            }
+        }
+        let verdict = verdict_on(ModelKind::Kv, &history(&spec, &calls));
+        assert_ne!(verdict, Verdict::Unknown, "{seed}");
+        violations += u32::from(verdict == Verdict::Invalid);
+    }
+    assert!(violations > 30, "{violations}");
+}
+
+/// Rule V3 must apply once the put is linearized, or the verifier tries each order of the appends.
+#[test]
+fn a_lost_put_before_many_appends() {
+    let at_k = |text: &str| Value::pair("k", text);
+    let texts = Vec::from_iter((0..CRASHED).map(|at| format!("<{at}>")));
+    let appends = texts.iter().map(|text| ("append", at_k(text), None));
+    let got = |put: &str| {
+        let get = done("get", at_k(&format!("{put}{}", texts.concat())));
+        calls([done("put", at_k("p"))].into_iter().chain(appends.clone()).chain([get]))
+    };
+    assert_eq!(verdict(ModelKind::Kv, &got("p")), Verdict::Valid);
+    assert_eq!(verdict(ModelKind::Kv, &got("")), Verdict::Invalid);
+}
+
+/// The last get is a suspect too, because it shows the order of the appends.
+#[test]
+fn the_first_wrong_get_is_blamed() {
+    let ops = [("append", "a"), ("append", "b"), ("get", "a"), ("get", "ab")];
+    let ops = calls(ops.map(|(f, text)| done(f, Value::pair("k", text))));
+    let history = History::from_ops(Header::default(), &ops);
+    let analysis = Linearizable::new(ModelKind::Kv).check(&history, &super::small_budget(20_000));
+    let anomaly = &analysis.anomalies[0];
+    assert_eq!(anomaly.kind, "stale-read");
+    assert!(anomaly.summary.contains(r#"got "a","#), "{anomaly:?}");
+}
+
+/// Here each text is written again in the next round, and one begins with another.
+#[test]
+fn texts_that_repeat_far_apart_need_no_search() {
+    let at_k = |f, text: &str| done(f, Value::pair("k", text));
+    let round = |put: &str, one: &str, other: &str| {
+        let get = at_k("get", &[put, one, other].concat());
+        [at_k("put", put), at_k("append", one), at_k("append", other), get]
+    };
+    let rounds = [round(",1", ",12", ",2"), round(",2", ",12", ",1"), round(",1", ",2", ",12")];
+    let history = History::from_ops(Header::default(), &calls(rounds.concat()));
+    let analysis = Linearizable::new(ModelKind::Kv).check(&history, &super::small_budget(20_000));
+    assert_eq!(analysis.verdict, Verdict::Valid);
+    assert_eq!(analysis.details["without_search"], 1);
 }
 
 #[test]

@@ -4,8 +4,9 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::oracle::{End, Spec, fuzz, history, is_linearizable, random_calls, rounds, show};
 use super::{parsed, with_scope};
-use crate::linearizable::models::{FifoQueue, MultiRegister};
-use crate::linearizable::unique_queue;
+use crate::linearizable::decide::Decision;
+use crate::linearizable::models::{FifoQueue, Kv, MultiRegister};
+use crate::linearizable::{unique_appends, unique_queue};
 use crate::random::Random;
 use crate::{Budget, Checker, Linearizable, ModelKind, Verdict};
 use deposed_history::Value;
@@ -81,7 +82,16 @@ impl Spec for KvSpec {
 
     fn corrupt(&self, op: &mut KvOp, random: &mut Random) {
         let KvOp::Get(v) = op else { return };
-        if random.chance(50) {
+        if self.unique && !v.is_empty() && random.chance(60) {
+            let mut texts = Vec::from_iter(v.split_inclusive('>'));
+            let [one, other] = [(); 2].map(|()| random.below(texts.len() as u64) as usize);
+            match random.below(3) {
+                0 => texts.swap(one, other),
+                1 => texts.truncate(one),
+                _ => drop(texts.remove(one)),
+            }
+            *v = texts.concat();
+        } else if random.chance(50) {
             let cut = v.char_indices().map(|(at, _)| at).nth(random.below(4) as usize);
             v.truncate(cut.unwrap_or(0));
         } else if self.unique {
@@ -104,8 +114,30 @@ impl Spec for KvSpec {
 #[test]
 fn kv_agrees_with_brute_force() {
     for (unique, puts) in [(true, false), (true, true), (false, true)] {
-        fuzz("kv", &KvSpec { unique, puts }, &built_in(ModelKind::Kv), 8);
+        let mut checkers = built_in(ModelKind::Kv);
+        checkers.push(("search", Box::new(Linearizable::with_model(Kv).keyed(true))));
+        fuzz("kv", &KvSpec { unique, puts }, &checkers, 8);
     }
+}
+
+#[test]
+fn unique_appends_need_no_search() {
+    let mut counts = [0, 0];
+    for round in 0..rounds() {
+        let spec = KvSpec { unique: true, puts: round % 4 > 0 };
+        let calls = random_calls(&spec, &mut Random::new(round), 11, round % 3 * 20);
+        let history = history(&spec, &calls);
+        let decision = with_scope(&history, true, |scope| {
+            unique_appends::decide(&Kv, scope, &parsed(&Kv, scope))
+        });
+        let is_legal = is_linearizable(&spec, &calls);
+        match (is_legal, decision) {
+            (true, Some(Decision::Linearizable(_))) | (false, Some(Decision::Violation(_))) => {}
+            (_, decision) => panic!("{is_legal}, but {decision:?}\n{}", show(&history)),
+        }
+        counts[usize::from(is_legal)] += 1;
+    }
+    assert!(counts.iter().all(|count| *count > rounds() / 10), "{counts:?}");
 }
 
 /// Registers that are read and written together.

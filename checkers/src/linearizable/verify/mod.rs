@@ -194,8 +194,8 @@ struct Orders<'a, M: Reductions> {
     optional: OpSet,
     /// For each operation, the previous equal one by return time, then by invocation time.
     twin: IndexVec<Label, Option<Label>>,
-    /// Whether every operation is read-only or only grows the state.
-    only_grows: bool,
+    /// The operations that neither are read-only nor only grow the state.
+    not_growing: OpSet,
 }
 
 impl<'a, M: Reductions> Orders<'a, M> {
@@ -216,9 +216,11 @@ impl<'a, M: Reductions> Orders<'a, M> {
         let (optional, definite): (Vec<Label>, _) =
             by_return.into_iter().partition(|&op| ops[op].is_optional());
         let optional = optional.into_iter().fold(OpSet::empty(ops.len()), OpSet::with);
-        let only_grows =
-            ops.iter().all(|op| matches!(model.effect(&op.op), Effect::Grows | Effect::ReadOnly));
-        Self { model, ops, definite, optional, twin, only_grows }
+        let grows =
+            |op: Label| matches!(model.effect(&ops[op].op), Effect::Grows | Effect::ReadOnly);
+        let not_growing = ops.indices().filter(|&op| !grows(op));
+        let not_growing = not_growing.fold(OpSet::empty(ops.len()), OpSet::with);
+        Self { model, ops, definite, optional, twin, not_growing }
     }
 
     fn step(&self, state: &M::State, op: Label) -> Option<M::State> {
@@ -230,9 +232,9 @@ impl<'a, M: Reductions> Orders<'a, M> {
         self.definite.iter().copied().filter(|&op| !node.linearized.contains(op))
     }
 
-    /// Whether `op` is impossible in `state` and after any of the other operations (V3).
-    fn rules_out(&self, state: &M::State, op: Label) -> bool {
-        self.only_grows && self.model.rules_out(state, &self.ops[op].op)
+    /// Whether `op` is impossible in `state` and after any operations that are not yet `linearized` (V3).
+    fn rules_out(&self, linearized: &OpSet, state: &M::State, op: Label) -> bool {
+        self.not_growing.is_subset(linearized) && self.model.rules_out(state, &self.ops[op].op)
     }
 
     /// The operations that can come next, given that `due` is the first remaining one to return.
@@ -285,7 +287,8 @@ fn refute<M: Reductions>(
             memory.hold((nodes.len() * node_bytes + state_bytes) as u64)?;
         }
         let due = orders.remaining(node).next().ok_or(VerifyError::Legal)?;
-        if let Some(stuck) = orders.remaining(node).find(|&op| orders.rules_out(&node.state, op)) {
+        let is_ruled_out = |&op: &Label| orders.rules_out(&node.linearized, &node.state, op);
+        if let Some(stuck) = orders.remaining(node).find(is_ruled_out) {
             dead_ends.push((id, stuck, Vec::new()));
             continue;
         }
@@ -320,7 +323,8 @@ fn refute<M: Reductions>(
         let replay = |state: M::State, &op: &Label| model.step(&state, &witness.ops[op].op);
         let state = order.iter().try_fold(start.clone(), replay);
         let state = state.unwrap_or_else(|| nodes[id].state.clone());
-        DeadEnd { is_ruled_out: orders.rules_out(&state, stuck), order, state, stuck, alternatives }
+        let is_ruled_out = orders.rules_out(&nodes[id].linearized, &state, stuck);
+        DeadEnd { is_ruled_out, order, state, stuck, alternatives }
     };
     let dead_ends = dead_ends.into_iter().take(DEAD_ENDS_MAX).map(describe).collect();
     Ok(Refutation { dead_ends, count, stuck })

@@ -11,6 +11,8 @@
 //! observes are dropped. Every intermediate result is a witness, so minimization can stop at any
 //! time.
 
+use std::collections::BTreeSet;
+
 use rustc_hash::FxHashMap;
 
 use super::Start;
@@ -23,6 +25,9 @@ use crate::linearizable::time::Time;
 
 /// The maximum number of configurations per attempt.
 const NODES_PER_TRY: u64 = 200_000;
+
+/// The maximum number of configurations per attempt on a prefix that is likely to be linearizable.
+const NODES_PER_EARLY_PREFIX: u64 = 1_000;
 
 /// The total work of all attempts (a few seconds). Unlike a time limit, this gives the same witness
 /// on every machine.
@@ -77,9 +82,30 @@ pub(crate) fn minimize_window(
     from_start.filter(|other| other.ops.len() < window.ops.len()).unwrap_or(window)
 }
 
+/// Shrinks a part of a history that has few reads. Returns `None` unless a bounded search proves it
+/// non-linearizable by the return of one of them.
+pub(crate) fn minimize_part(
+    automaton: &mut dyn Automaton,
+    part: &Draft,
+    budget: &Budget,
+) -> Option<Draft> {
+    let mut minimizer = Minimizer::new(automaton, budget);
+    let reads = part.ops.iter().filter(|op| minimizer.is_read(op));
+    let mut ends = BTreeSet::from_iter(reads.map(|op| op.entry.returned));
+    let last = ends.pop_last()?;
+    // A shorter prefix blames the first wrong read, not a later one that disagrees with it.
+    minimizer.nodes_max = NODES_PER_EARLY_PREFIX;
+    let early = ends.into_iter().find_map(|end| minimizer.illegal_until(part, end));
+    minimizer.nodes_max = NODES_PER_TRY;
+    let draft = early.or_else(|| minimizer.illegal_until(part, last))?;
+    Some(minimizer.shrink(draft))
+}
+
 struct Minimizer<'a> {
     automaton: &'a mut dyn Automaton,
     budget: &'a Budget,
+    /// The maximum number of configurations in the next attempt.
+    nodes_max: u64,
     /// The work done so far, limited by [`WORK_MAX`].
     work: u64,
     /// Whether the work limit or the budget has run out.
@@ -92,7 +118,15 @@ struct Minimizer<'a> {
 
 impl<'a> Minimizer<'a> {
     fn new(automaton: &'a mut dyn Automaton, budget: &'a Budget) -> Self {
-        Self { automaton, budget, work: 0, exhausted: false, gave_up: false, stop_early: false }
+        Self {
+            automaton,
+            budget,
+            nodes_max: NODES_PER_TRY,
+            work: 0,
+            exhausted: false,
+            gave_up: false,
+            stop_early: false,
+        }
     }
 
     const fn is_pass_over(&self) -> bool {
@@ -115,7 +149,7 @@ impl<'a> Minimizer<'a> {
             (Start::Unknown(_), Some(unknown)) => unknown,
             (Start::Unknown(_), None) => return false,
         };
-        let limits = Limits { budget: self.budget, nodes_max: NODES_PER_TRY };
+        let limits = Limits { budget: self.budget, nodes_max: self.nodes_max };
         let result = search(self.automaton, start, &draft.entries(), limits);
         self.work += result.nodes + draft.ops.len() as u64;
         if let SearchOutcome::GaveUp { why, .. } = result.outcome {
@@ -153,6 +187,12 @@ impl<'a> Minimizer<'a> {
             stride *= 2;
         }
         shortest.unwrap_or(whole)
+    }
+
+    /// The prefix that ends at `until`, or its shortest suffix, if that is non-linearizable.
+    fn illegal_until(&mut self, draft: &Draft, until: Time) -> Option<Draft> {
+        let prefix = self.prefix(draft, until);
+        self.shortest_suffix(&prefix).or_else(|| self.is_illegal(&prefix).then_some(prefix))
     }
 
     /// Cuts off everything after `until` (W1).
