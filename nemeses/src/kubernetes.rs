@@ -172,8 +172,16 @@ pub(crate) async fn operator_nodes(
     let namespace = format!("--namespace={}", operator.namespace);
     let selector = format!("--selector={}", operator.selector);
     let list = get(orchestrator, &["pods", &namespace, &selector]).await?;
-    let running = items(&list["items"]).iter().filter(|pod| pod["status"]["phase"] == "Running");
+    let running = items(&list["items"]).iter().filter(|pod| is_at_work(pod));
     Ok(running.filter_map(|pod| pod["spec"]["nodeName"].as_str()).map(String::from).collect())
+}
+
+/// Returns whether all containers of a pod run. Its phase is also `Running` while they crash, or are being removed.
+fn is_at_work(pod: &Value) -> bool {
+    let mut containers = items(&pod["status"]["containerStatuses"]).iter();
+    pod["status"]["phase"] == "Running"
+        && pod["metadata"]["deletionTimestamp"].is_null()
+        && containers.all(|container| container["state"]["running"].is_object())
 }
 
 /// Returns the name by which Kubernetes knows a host of the inventory.
@@ -279,6 +287,15 @@ mod tests {
             container: "store".into(),
             object: json!({ "spec": spec }),
         }
+    }
+
+    #[test]
+    fn an_operator_that_keeps_crashing_or_is_being_removed_is_not_at_work() {
+        let status = |state: &str| json!({ "phase": "Running", "containerStatuses": [{ "state": { state: {} } }] });
+        assert!(is_at_work(&json!({ "status": status("running") })));
+        assert!(!is_at_work(&json!({ "status": status("waiting") })));
+        let metadata = json!({ "deletionTimestamp": "2027-01-01T00:00:00Z" });
+        assert!(!is_at_work(&json!({ "status": status("running"), "metadata": metadata })));
     }
 
     #[test]

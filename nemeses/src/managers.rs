@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use deposed_core::{Consent, FaultContext, FaultError, Orchestrator};
 use deposed_history::Disturbance;
-use deposed_history::disturbance::{ControlPlane, Processes};
+use deposed_history::disturbance::{ControlPlane, Links, Processes};
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -41,6 +41,9 @@ impl Managers {
         if !is_kubernetes(orchestrator) {
             return Ok(false);
         }
+        let has_host_network =
+            orchestrator.placements().borrow().values().any(|one| one.uses_host_network);
+        let takes_host = |effect| takes_host(effect, has_host_network);
         let can_ask = !active.iter().any(|(_, effect)| hits_api(*effect));
         if can_ask && (takes_host(effect) || hits_api(effect)) {
             self.locate(orchestrator).await?;
@@ -48,8 +51,8 @@ impl Managers {
         if !takes_host(effect) {
             return Ok(false);
         }
-        // No other fault is admitted on the host of an API server.
-        if effect.processes == Processes::PoweredOff
+        // A cut from the API server is not admitted on its own host.
+        if effect.control_plane != ControlPlane::HostCutOff
             && let Some(api) = self.api.get()
             && has_api_server(orchestrator, api, &hosts_of(orchestrator, members)).await?
         {
@@ -96,9 +99,11 @@ impl Managers {
     }
 }
 
-/// Returns whether an effect on a member puts everything on its host out of action.
-fn takes_host(effect: Disturbance) -> bool {
-    effect.control_plane == ControlPlane::HostCutOff || effect.processes == Processes::PoweredOff
+/// Returns whether an effect on a member may put everything on its host out of action.
+fn takes_host(effect: Disturbance, has_host_network: bool) -> bool {
+    effect.control_plane == ControlPlane::HostCutOff
+        || effect.processes == Processes::PoweredOff
+        || has_host_network && effect.links != Links::Intact
 }
 
 const fn hits_api(effect: Disturbance) -> bool {

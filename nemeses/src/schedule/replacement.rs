@@ -27,7 +27,9 @@ struct Struck {
     remote: Arc<dyn Remote>,
     /// Whether the fault ends with the member's network namespace.
     needs_network: bool,
-    /// The main process, if the fault ends with that.
+    /// Whether it ends with the main process.
+    needs_process: bool,
+    /// The main process, if the fault needs that or the network.
     process: Option<Process>,
 }
 
@@ -69,10 +71,13 @@ impl StruckContainers {
                 continue;
             };
             let mut process = None;
-            if needs_process && let Ok(processes) = remote.ask(ListMemberProcesses).await {
+            if (needs_process || needs_network)
+                && let Ok(processes) = remote.ask(ListMemberProcesses).await
+            {
                 process = processes.first().copied();
             }
-            all.push(Struck { member: member.clone(), placement, remote, needs_network, process });
+            let member = member.clone();
+            all.push(Struck { member, placement, remote, needs_network, needs_process, process });
         }
         Self(all)
     }
@@ -98,7 +103,8 @@ impl StruckContainers {
         std::future::pending().await
     }
 
-    /// Looks for a leak while the containers are still there to show it. It never returns.
+    /// Looks for a leak while the members are still there to show it, be they cut off alone or with their host. It
+    /// never returns.
     pub(super) async fn watch_for_leak(
         &self,
         cx: &FaultContext,
@@ -108,7 +114,7 @@ impl StruckContainers {
     ) {
         let began = Instant::now();
         let mut is_suspected = false;
-        while !self.0.is_empty() && watch.leak.is_none() {
+        while cx.cluster.orchestrator().is_some() && watch.leak.is_none() {
             sleep(if is_suspected { POLL_INTERVAL } else { LEAK_INTERVAL }).await;
             let elapsed = began.elapsed();
             let Ok(seen) = fault.nemesis.look_for_leak(cx, choice).await else { continue };
@@ -117,13 +123,26 @@ impl StruckContainers {
                 break;
             }
             match seen {
-                None => (watch.leak_free, is_suspected) = (elapsed, false),
+                None if self.have_their_processes().await => {
+                    (watch.leak_free, is_suspected) = (elapsed, false);
+                }
+                // The sockets that would have shown a leak have gone with their process.
+                None => is_suspected = false,
                 // A connection that is just closing can pass for a leak once.
                 Some(_) if !is_suspected => is_suspected = true,
                 Some(leak) => watch.leak = Some(leak),
             }
         }
         std::future::pending().await
+    }
+
+    async fn have_their_processes(&self) -> bool {
+        for struck in &self.0 {
+            if struck.has_its_process().await != Some(true) {
+                return false;
+            }
+        }
+        true
     }
 
     /// Undoes an injection in the containers that are no longer members, since they may run on. If that fails,
@@ -154,8 +173,12 @@ impl Struck {
         if self.needs_network && !has_same_network {
             return Some("lost its network namespace");
         }
+        (self.needs_process && !self.has_its_process().await?).then_some("lost its process")
+    }
+
+    /// Returns whether the main process still runs, or `None` if that is not known.
+    async fn has_its_process(&self) -> Option<bool> {
         let main = self.process?;
-        let processes = self.remote.ask(ListMemberProcesses).await.ok()?;
-        (!processes.contains(&main)).then_some("lost its process")
+        Some(self.remote.ask(ListMemberProcesses).await.ok()?.contains(&main))
     }
 }

@@ -95,13 +95,13 @@ pub(super) fn supports(file: &SystemFile, extra: &[ClientKind]) -> OpSet {
     operations
 }
 
-/// Returns whether a client is known to send single writes outside a transaction. Nothing is known of the user's own.
+/// Returns whether a client is known to send single writes outside a transaction. The user's own has to say so.
 pub(super) fn writes_in_one_request(file: &SystemFile, client: &ClientSpec) -> bool {
     let is_bundled = Kind::of(file, &[]).is_some();
-    let has_long_locks = client.settings.get("short_locks").is_some_and(|value| value != "true");
+    let has_short_locks = client.settings.get("short_locks").map_or(is_bundled, |on| on == "true");
     let has_own_statements =
         ["begin", "upsert"].iter().any(|&key| client.settings.contains_key(key));
-    is_bundled && !has_long_locks && !has_own_statements
+    has_short_locks && !has_own_statements
 }
 
 /// Renders the client, or returns `None` after recording an error. `log` is the file for the

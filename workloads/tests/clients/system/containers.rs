@@ -75,6 +75,7 @@ fn any_write_may_strand_a_lock_unless_the_client_is_known_to_send_it_alone() {
     let sql = "kind = 'postgres'\nsettings.database = 'd'\nsettings.user = 'u'";
     for (client, expected) in [
         ("run = ['client']".to_owned(), true),
+        ("run = ['client']\nsettings.short_locks = 'true'".to_owned(), false),
         (sql.to_owned(), false),
         (format!("{sql}\nsettings.short_locks = 'false'"), true),
         (format!("{sql}\nsettings.begin = 'BEGIN'"), true),

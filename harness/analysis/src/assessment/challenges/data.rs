@@ -53,8 +53,7 @@ impl<'a> ReadBack<'a> {
         };
         let mut writes = self.accesses.acknowledged_in(time).peekable();
         require(writes.peek().is_some(), "no write had just been acknowledged")?;
-        let blocked = "the clients on the cut-off host may have waited for the locks of an interrupted transaction";
-        require(!blocks_local_writers(self.accesses, window), blocked)?;
+        local_writers_go_on(self.accesses, window)?;
         let missing = "no read and no log of the resource shows which writes took effect";
         require(writes.any(|write| self.shows(write, window, not_before)), missing)
     }
@@ -103,13 +102,26 @@ impl<'a> ReadBack<'a> {
     }
 }
 
+/// Requires that no stranded lock can have kept the clients on a cut-off host from writing.
+pub(super) fn local_writers_go_on(accesses: &Accesses<'_>, window: &FaultWindow<'_>) -> Challenged {
+    let missing = if window.writes_may_strand_locks {
+        "the clients on the cut-off host may have waited for the locks of an interrupted write, \
+         since the client is not known to have `short_locks`"
+    } else {
+        "the clients on the cut-off host may have waited for the locks of an interrupted transaction"
+    };
+    require(!blocks_local_writers(accesses, window), missing)
+}
+
 /// Returns whether the cut of a host interrupted a transaction from another host, and every client that was
 /// writing on the host itself then waited for a key that may have been locked. Nobody was left to send the
 /// writes that the old leader might have acknowledged and lost.
 fn blocks_local_writers(accesses: &Accesses<'_>, window: &FaultWindow<'_>) -> bool {
     /// The shortest duration of an operation that counts as a wait.
     const WAIT: u64 = SECOND / 10;
-    let Some(fault) = window.fault else { return false };
+    // Only a connection through a Service leads from one host to another.
+    let has_service = accesses.history.header().service.is_some();
+    let Some(fault) = window.fault.filter(|_| has_service) else { return false };
     let is_local = |node: &str| {
         let effect = fault.disturbance_on(node);
         effect.control_plane == ControlPlane::HostCutOff && effect.links != Links::Intact
@@ -131,7 +143,10 @@ fn blocks_local_writers(accesses: &Accesses<'_>, window: &FaultWindow<'_>) -> bo
         return false;
     }
     waiting.retain(|access| {
-        holders.iter().any(|holder| holder.key == access.key && holder.call != access.call)
+        // The user's own client or statements may lock a whole table.
+        let may_lock_its_key =
+            |holder: &Access<'_>| window.writes_may_strand_locks || holder.key == access.key;
+        holders.iter().any(|holder| may_lock_its_key(holder) && holder.call != access.call)
     });
 
     let client = |access: &Access<'_>| accesses.history.op(access.call.invocation()).process();

@@ -7,6 +7,7 @@ use deposed_core::{Answer, Function};
 use deposed_history::ValueRef;
 
 use super::accesses::{Access, Accesses};
+use super::data::local_writers_go_on;
 use super::window::{Challenged, FaultWindow, SPARED_LEADER, State, require};
 use crate::{Interval, Timeline, reply_field, split};
 
@@ -126,5 +127,6 @@ pub(super) fn one_leader(
             && accesses.reached(write, window)
     };
     let is_asked = accesses.pending_in(window.and_after()).any(asks_old_leader);
-    require(is_asked, "no write reached the old leader after it was replaced")
+    require(is_asked, "no write reached the old leader after it was replaced")?;
+    local_writers_go_on(accesses, window)
 }

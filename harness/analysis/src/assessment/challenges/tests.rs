@@ -282,7 +282,18 @@ fn durability_is_not_challenged_while_stranded_locks_stop_the_old_leaders_client
     }
     assert_challenges(Durability, &[(blocked.replace("host-", "").as_str(), "partition")]);
     let by_write = blocked.replace("cas:2(", "own-client: write:2(");
-    assert_challenges(Durability, &[(by_write.as_str(), "waited for the locks")]);
+    let on_other_key = by_write.replace("write:1(", "write:1:y(");
+    assert_challenges(Durability, &[(&by_write, "short_locks"), (&on_other_key, "short_locks")]);
+    // Without a Service, each connection stays on its server's host.
+    assert_challenges(Durability, &[(&by_write.replace("served-by:1 ", ""), "host-partition")]);
+}
+
+#[test]
+fn an_old_leader_whose_clients_wait_for_stranded_locks_has_not_refused_them() {
+    let blocked = "write:1 write:2 served-by:1 cas:2( host-partition:1 write:1( wait:1 ): \
+                   lead:2 write:2 served-by:2 write:1? heal:";
+    let free = blocked.replace("cas:2(", "cas:2");
+    assert_challenges(OneLeader, &[(blocked, "waited for the locks"), (&free, "host-partition")]);
 }
 
 #[test]
