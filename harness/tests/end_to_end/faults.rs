@@ -17,6 +17,7 @@ fn a_correct_store_passes_under_proven_faults_and_leaves_a_complete_run_director
     assert_eq!(results["verdict"], "valid");
     sandbox.assert_proven_and_healed(&["partition", "kill", "pause"]);
     assert!(results["failovers"].as_u64().unwrap() >= 1);
+    assert!(sandbox.history_text().contains(r#""epoch":"#), "no leader's term was confirmed");
     let dir = sandbox.latest();
     for file in ["plan.json", "history.jsonl.zst", "report.html", "report.md", "run.log"] {
         assert!(dir.join(file).metadata().unwrap().len() > 0, "{file}");

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -20,6 +21,8 @@ use super::watch::Watcher;
 use crate::client::operation::{ClientOperation, MicroOp};
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time that a poll may spend on confirming a term. A leader that is cut off takes all of it.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// The client selected by `kind = "etcd"`. All its settings are optional.
 #[rustfmt::skip]
@@ -65,7 +68,8 @@ fn endpoint(config: EndpointConfig) -> Result<Arc<dyn Endpoint>, SettingError> {
         held: Arc::default(),
     };
     let status_connection = kv.connection.clone().into();
-    Ok(Arc::new(EtcdEndpoint { kv, locks, status_connection, timeout: config.timeout }))
+    let (led_term, timeout) = (AtomicU64::new(0), config.timeout);
+    Ok(Arc::new(EtcdEndpoint { kv, locks, status_connection, led_term, timeout }))
 }
 
 struct EtcdEndpoint {
@@ -73,7 +77,36 @@ struct EtcdEndpoint {
     locks: LockConfig,
     /// Kept open between status queries, because a login is slow and needs a quorum.
     status_connection: tokio::sync::Mutex<Connection>,
+    /// The last term in which the member is known to have led, or 0.
+    led_term: AtomicU64,
     timeout: Duration,
+}
+
+impl EtcdEndpoint {
+    /// Returns whether a member that reports leading in a term has led in that one.
+    ///
+    /// A status has the term of the last entry that the member has applied. So a new leader reports its predecessor's
+    /// term until it has committed an entry of its own. A linearizable read waits for that entry.
+    async fn has_led_in(&self, term: u64, connection: Connection) -> bool {
+        if term != 0 && self.led_term.load(Ordering::Relaxed) == term {
+            return true;
+        }
+        let mut kv = Keyspace { connection, serializable: false, ..self.kv.clone() };
+        kv.connection.allow(CONFIRMATION_TIMEOUT);
+        let has_read = kv.get("ready").await.is_ok();
+        let is_confirmed = has_read && term_as_leader(&mut kv.connection).await == Ok(Some(term));
+        if is_confirmed {
+            self.led_term.store(term, Ordering::Relaxed);
+        }
+        is_confirmed
+    }
+}
+
+/// Returns the term in a member's status, if that names the member itself as the leader.
+async fn term_as_leader(connection: &mut Connection) -> Result<Option<u64>, ClientError> {
+    let status = connection.query(Status {}).await?;
+    let leads = status.leader != 0 && status.leader == status.header.member_id;
+    Ok(leads.then_some(status.raft_term))
 }
 
 #[async_trait]
@@ -101,11 +134,10 @@ impl StatusQuery for EtcdEndpoint {
 
     async fn primaries(&self) -> Result<Vec<PrimaryReport>, StatusError> {
         let mut connection = self.status_connection.lock().await.clone();
-        let status = connection.allow(STATUS_TIMEOUT).query(Status {}).await;
-        *self.status_connection.lock().await = connection;
-        let status = status.map_err(StatusError::failed)?;
-        let primary = status.leader != 0 && status.leader == status.header.member_id;
-        Ok(PrimaryReport::own(primary, Some(status.raft_term)))
+        let term = term_as_leader(connection.allow(STATUS_TIMEOUT)).await;
+        *self.status_connection.lock().await = connection.clone();
+        let Some(term) = term.map_err(StatusError::failed)? else { return Ok(Vec::new()) };
+        Ok(PrimaryReport::own(true, self.has_led_in(term, connection).await.then_some(term)))
     }
 }
 

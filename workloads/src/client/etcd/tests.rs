@@ -1,4 +1,4 @@
-//! Tests of error classification, against a gRPC server that fails in scripted ways.
+//! Tests of error classification and of the status query, against a gRPC server that fails in scripted ways.
 
 use std::collections::BTreeMap;
 use std::net::Shutdown;
@@ -18,7 +18,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::client::KIND;
 use super::connection::RECONNECT_DELAY;
-use super::messages::{KeyValue, RangeResponse};
+use super::messages::{Header, KeyValue, RangeResponse, StatusResponse};
 
 /// The timeout of requests that are not meant to time out.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -42,6 +42,8 @@ enum Script {
     Hangup,
     /// No response.
     Silence,
+    /// One of these for each request.
+    InTurn(Vec<Script>),
 }
 
 /// A server that plays one script for every request, and counts them.
@@ -77,11 +79,12 @@ async fn serve(stream: TcpStream, script: Script, seen: Arc<AtomicUsize>) {
     let mut connection = h2::server::handshake(stream).await.unwrap();
     let mut held = Vec::new();
     while let Some(Ok((request, mut respond))) = connection.accept().await {
-        seen.fetch_add(1, Ordering::Relaxed);
+        let number = seen.fetch_add(1, Ordering::Relaxed);
         assert_eq!(request.headers()["content-type"], "application/grpc");
         match &script {
             Script::Hangup => return,
             Script::Silence => held.push((request, respond)),
+            Script::InTurn(scripts) => play(&scripts[number], &mut respond),
             script => play(script, &mut respond),
         }
     }
@@ -120,7 +123,7 @@ fn play(script: &Script, respond: &mut SendResponse<Bytes>) {
             respond.send_response(response, true).unwrap();
         }
         Script::Reset(reason) => respond.send_reset(*reason),
-        Script::Hangup | Script::Silence => unreachable!("not answers"),
+        Script::Hangup | Script::Silence | Script::InTurn(_) => unreachable!("not answers"),
     }
 }
 
@@ -222,4 +225,19 @@ async fn a_corrupt_value_reaches_the_history() {
     let kvs = vec![KeyValue { value: "x7".into(), ..KeyValue::default() }];
     let (endpoint, _) = server(Script::Answer(RangeResponse { kvs }.encode_to_vec())).await;
     assert_eq!(client(&endpoint).await.invoke(&read()).await, Ok(Value::pair("k", "x7")));
+}
+
+#[tokio::test]
+async fn a_new_leader_is_not_reported_in_its_predecessors_term() {
+    let status = |raft_term| {
+        let header = Header { member_id: 1, ..Header::default() };
+        Script::Answer(StatusResponse { header, leader: 1, raft_term }.encode_to_vec())
+    };
+    let read = || Script::Answer(RangeResponse::default().encode_to_vec());
+    let no_quorum = Script::Status(14, "etcdserver: request timed out");
+    for replies in [vec![status(2), no_quorum], vec![status(2), read(), status(3)]] {
+        let (endpoint, _) = server(Script::InTurn(replies)).await;
+        let reports = endpoint.status_query().unwrap().primaries().await.unwrap();
+        assert_eq!(reports, deposed_core::PrimaryReport::own(true, None));
+    }
 }
