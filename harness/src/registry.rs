@@ -231,7 +231,8 @@ impl RegisteredSystem {
         match self {
             Self::Described(source) => describe_source(source).map_err(Failure::usage),
             Self::Native(system) => {
-                Ok(SystemSummary { info: system.info().clone(), ..Default::default() })
+                let (info, has_audit_log) = (system.info().clone(), system.records().is_some());
+                Ok(SystemSummary { info, has_audit_log, ..Default::default() })
             }
         }
     }

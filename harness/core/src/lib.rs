@@ -113,4 +113,6 @@ pub use target::{ClusterView, PartitionShape, Target, TargetBias, majority, mino
 pub use upgrade::{Upgradable, UpgradePlan};
 pub use waiver_forecast::WaiverForecast;
 pub use waivers::{ProbeStart, Waivers};
-pub use workload::{Generators, MixedWorkload, Workload, WorkloadOption, WorkloadOptions};
+pub use workload::{
+    Generators, MixedWorkload, Obstacle, Workload, WorkloadOption, WorkloadOptions,
+};

@@ -2,6 +2,7 @@
 
 use clap::ValueEnum;
 use deposed_checkers::{Guarantees, MODELS};
+use deposed_core::Obstacle;
 use deposed_report::wrap;
 
 use super::out;
@@ -82,10 +83,10 @@ fn systems(registry: &Registry) -> Result<Vec<Entry>, Failure> {
         let summary = system.summary()?;
         let info = &summary.info;
         let defaults = &summary.info.defaults;
-        let runnable = registry
-            .workloads
-            .values()
-            .filter(|workload| workload.requires().is_subset(&info.supports));
+        let runnable = registry.workloads.values().filter(|&workload| {
+            Obstacle::whatever_the_guarantees(&**workload, &info.supports, summary.has_audit_log)
+                .is_none()
+        });
         let mut details = vec![format!(
             "workloads: {}",
             runnable.map(|workload| workload.name()).collect::<Vec<_>>().join(", ")

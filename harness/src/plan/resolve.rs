@@ -11,8 +11,8 @@ use deposed_core::plan::{ClusterPlan, PLAN_SCHEMA, Plan, SystemPlan, WorkloadPla
 use deposed_core::scenario::{Load, Step};
 use deposed_core::text_value::{READ_TEXT, WRITE_TEXT};
 use deposed_core::{
-    BuildChoice, FaultSpec, MixedWorkload, Node, OrchestratorKind, StoreBuild, System, SystemInfo,
-    Workload, WorkloadOptions,
+    BuildChoice, FaultSpec, MixedWorkload, Node, Obstacle, OrchestratorKind, StoreBuild, System,
+    SystemInfo, Workload, WorkloadOptions,
 };
 use deposed_history::UPGRADE_FAULT;
 use deposed_lab::{LabSpec, MAX_NODES};
@@ -232,8 +232,7 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     }
     let has_fresh_reads = plan.system.guarantees.linearizable_reads;
     let can_run = |workload: &dyn Workload| {
-        workload.requires().is_subset(system.supports())
-            && (has_fresh_reads || !workload.needs_fresh_reads())
+        Obstacle::of(workload, &*system, &plan.system.guarantees).is_none()
     };
     if has_default_workload
         && plan.workload.name == DEFAULT_WORKLOADS[0]
@@ -542,7 +541,6 @@ fn load_system(
 /// Assigns clients to nodes and completes the workload's options. Returns the errors.
 fn resolve_workload(plan: &mut Plan, system: &dyn System, workload: &dyn Workload) -> Vec<String> {
     let mut errors = Vec::new();
-    let name = workload.name();
     let serving = plan.cluster.nodes.iter().filter(|node| system.serves_clients(node));
     plan.cluster.client_nodes = serving.map(|node| node.name.to_string()).collect();
     let helpers = plan.cluster.nodes.iter().filter(|node| !system.is_replica(node));
@@ -573,21 +571,26 @@ fn resolve_workload(plan: &mut Plan, system: &dyn System, workload: &dyn Workloa
     errors.extend(plan.select_guarantees(workload, &plan.system.guarantee_overrides.clone()));
     errors.extend(queue_error(plan, system, workload));
     errors.extend(large_load_error(plan, system, workload));
-    if workload.needs_fresh_reads() && !plan.system.guarantees.linearizable_reads {
-        errors.push(format!(
-            "--workload: {name} takes every read to be fresh, but linearizable_reads is waived; use \
-             overwrite or set, or demand it with --guarantee linearizable_reads=true"
-        ));
-    }
-    let lacking: Vec<_> = workload.requires().difference(system.supports()).cloned().collect();
-    if !lacking.is_empty() {
-        errors.push(format!(
-            "--workload: {name} needs {}, which {} does not support",
-            lacking.join(", "),
-            system.name()
-        ));
-    }
+    errors.extend(obstacle_error(plan, system, workload));
     errors
+}
+
+fn obstacle_error(plan: &Plan, system: &dyn System, workload: &dyn Workload) -> Option<String> {
+    let store = system.name();
+    let problem = match Obstacle::of(workload, system, &plan.system.guarantees)? {
+        Obstacle::Operations(lacking) => {
+            format!("needs {}, which {store} does not support", Vec::from_iter(lacking).join(", "))
+        }
+        Obstacle::AuditLog => format!(
+            "needs the audit log of a resource, and {store} has none; name one under `[logs] audit`, \
+             or use another workload"
+        ),
+        Obstacle::StaleReads => "takes every read to be fresh, but linearizable_reads is waived; \
+                                 use overwrite or set, or demand it with --guarantee \
+                                 linearizable_reads=true"
+            .into(),
+    };
+    Some(format!("--workload: {} {problem}", workload.name()))
 }
 
 /// Refuses single delivery for a queue whose client acknowledges, since no store can give that.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use deposed_checkers::{Guarantee, Guarantees};
 use deposed_core::plan::{Plan, Protection, WorkloadPlan};
-use deposed_core::{DEFAULT_FAILOVER_TIME, FaultFamily};
+use deposed_core::{DEFAULT_FAILOVER_TIME, FaultFamily, Obstacle};
 use deposed_report::scorecard::Omission;
 
 use super::cluster::SizedCluster;
@@ -89,6 +89,15 @@ impl StoreWorkload {
     }
 }
 
+/// Returns the reason for which a scorecard says that some workloads were left out.
+const fn reason_for(obstacle: &Obstacle) -> &'static str {
+    match obstacle {
+        Obstacle::Operations(_) => "the client does not support their operations",
+        Obstacle::AuditLog => "the system has no resource with an audit log",
+        Obstacle::StaleReads => "they need the guarantee `linearizable_reads`, which is waived",
+    }
+}
+
 impl Store {
     /// Describes the system of a test, which was resolved from `base`. If `may_grow`, the lab can
     /// have more nodes than the test has.
@@ -100,26 +109,19 @@ impl Store {
         let mut no_workloads = BTreeMap::<String, Vec<_>>::new();
         let mut longest = info.longest_timer.unwrap_or_default();
         for (&name, workload) in &registry.workloads {
-            let obstacle = if !workload.requires().is_subset(&info.supports) {
-                "the client does not support their operations"
-            } else if workload.needs_audit_log() && system.records().is_none() {
-                "the system has no resource with an audit log"
-            } else if workload.needs_fresh_reads() && !plan.system.guarantees.linearizable_reads {
-                "they need the guarantee `linearizable_reads`, which is waived"
-            } else {
-                longest = longest.max(workload.longest_timer());
-                let guarantees = workload.guarantees(&plan.system.guarantees);
-                workloads.push(StoreWorkload {
-                    name: name.into(),
-                    guarantees,
-                    clients_per_node: workload.clients_per_node(),
-                    mixes: workload.mixes(),
-                    needs_fresh_reads: workload.needs_fresh_reads(),
-                    keeps_values: ADDING_OPS.iter().any(|&op| workload.requires().contains(op)),
-                });
+            if let Some(obstacle) = Obstacle::of(&**workload, &**system, &plan.system.guarantees) {
+                no_workloads.entry(reason_for(&obstacle).into()).or_default().push(name.to_owned());
                 continue;
-            };
-            no_workloads.entry(obstacle.into()).or_default().push(name.to_owned());
+            }
+            longest = longest.max(workload.longest_timer());
+            workloads.push(StoreWorkload {
+                name: name.into(),
+                guarantees: workload.guarantees(&plan.system.guarantees),
+                clients_per_node: workload.clients_per_node(),
+                mixes: workload.mixes(),
+                needs_fresh_reads: workload.needs_fresh_reads(),
+                keeps_values: ADDING_OPS.iter().any(|&op| workload.requires().contains(op)),
+            });
         }
 
         let mut no_faults = BTreeMap::new();

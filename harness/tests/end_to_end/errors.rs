@@ -59,6 +59,17 @@ fn common_slips_are_answered_with_the_right_flag_or_name() {
 }
 
 #[test]
+fn a_workload_that_the_client_would_reject_is_neither_listed_nor_run() {
+    let sandbox = Sandbox::new();
+    for workload in ["fenced-register", "external-calls"] {
+        sandbox.run("list systems standby").exits(0).prints(&[workload]);
+        assert!(!sandbox.run("list systems etcd").exits(0).text.contains(workload));
+        let run = format!("run etcd --workload {workload} --dry-run");
+        sandbox.run(&run).exits(64).prints(&["audit log"]);
+    }
+}
+
+#[test]
 fn a_missing_package_is_named_and_not_installed_with_no_install() {
     let sandbox = Sandbox::new();
     let bundled = Path::new(env!("CARGO_MANIFEST_DIR")).join("../workloads/systems/etcd.toml");

@@ -32,6 +32,8 @@ const PRIMARIES_TIMEOUT: Duration = Duration::from_millis(1500);
 pub struct SystemSummary {
     /// The general properties. Loading adds the failover time and the secrets of a run.
     pub info: SystemInfo,
+    /// Whether a resource keeps an audit log, which the description or its client names.
+    pub has_audit_log: bool,
     /// The options, by name.
     pub options: BTreeMap<String, SystemOption>,
     /// The system's own faults. Loading adds their scripts.
@@ -385,7 +387,7 @@ impl System for DescribedSystem {
     }
 
     fn records(&self) -> Option<&dyn Records> {
-        (self.records.is_some() || !self.audit_logs.is_empty()).then_some(self)
+        self.summary.has_audit_log.then_some(self)
     }
 
     async fn clients_on_nodes(

@@ -1,6 +1,7 @@
 //! The [`Workload`] trait: the operations of a test and the checkers for its history.
 
 mod mixed;
+mod obstacle;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use deposed_checkers::{Checker, Guarantee, Guarantees};
 
 pub use self::mixed::MixedWorkload;
+pub use self::obstacle::Obstacle;
 use crate::generator::from_iter;
 use crate::limits::Limits;
 use crate::{Generator, InputError, OpSet, Thread};

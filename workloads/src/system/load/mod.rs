@@ -192,7 +192,10 @@ fn summarize(file: &SystemFile, source: &SystemSource, options: &SystemOptions) 
     let faults = faults::declare(file);
     let membership = faults::declare_membership(file);
     let recovery_procedure = faults::declare_recovery(file);
-    SystemSummary { info, options: file.options.clone(), faults, membership, recovery_procedure }
+    let records = client::Kind::of(file, &options.client_kinds).and_then(client::Kind::records);
+    let has_audit_log = records.is_some() || !file.logs.audit.is_empty();
+    let options = file.options.clone();
+    SystemSummary { info, has_audit_log, options, faults, membership, recovery_procedure }
 }
 
 /// Renders and validates the fields that apply to the whole cluster.
