@@ -8,6 +8,7 @@ use deposed_history::Effect;
 use serde::{Deserialize, Serialize};
 
 use super::doubts::{self, TrialGap};
+use super::survivals::{PerGuarantee, Survivals};
 use super::{Column, EntryResult, GuaranteeTable, Injected, Row};
 use crate::assessment::NOT_PROMISED;
 use crate::{FailOn, FindingRecord, Gap, GuaranteeResult, GuaranteeStatus, Impact, RunSummary};
@@ -178,19 +179,20 @@ impl Judgement {
         for &guarantee in &scope.guarantees {
             table.record(guarantee, Column::NoFaults, EntryResult::NotChallenged { why: None });
         }
-        let mut columns = scope.columns.clone();
-        let mut untested = scope.columns.clone();
         record_violations(&mut table, trials);
+        let mut survivals = BTreeMap::<Column, Survivals<'_>>::new();
         for trial in trials {
             trial.record_waived(&mut table, scope);
             if trial.is_evidence() {
                 for (column, injections) in trial.proven_by_column() {
-                    trial.record_evidence(&mut table, scope, column, &injections);
-                    untested.remove(&column);
-                    columns.insert(column);
+                    let own = survivals.entry(column).or_default();
+                    trial.record_evidence(&mut table, own, scope, column, &injections);
                 }
             }
         }
+        survivals.iter().for_each(|(&column, own)| own.record(&mut table, column));
+        let tested = BTreeSet::from_iter(survivals.into_keys());
+        let (columns, untested) = (&scope.columns | &tested, &scope.columns - &tested);
         let unsupported = &scope.unsupported - &columns;
         scope.mark_inapplicable(&mut table, &(&columns | &unsupported));
         for guarantee in Vec::from_iter(table.rows.iter().map(|row| row.guarantee)) {
@@ -366,28 +368,31 @@ impl CheckedTrial<'_> {
         }
     }
 
-    /// Records what a trial has shown with its `injections` in one column.
-    fn record_evidence(
+    /// Records what a trial has shown with its `injections` in one column. The guarantees that held go to `survivals`.
+    fn record_evidence<'a>(
         &self,
         table: &mut GuaranteeTable,
+        survivals: &mut Survivals<'a>,
         scope: &Scope,
         column: Column,
-        injections: &[&Injected],
+        injections: &[&'a Injected],
     ) {
+        let mut intact = PerGuarantee::default();
         for GuaranteeResult { guarantee, status } in &self.run.guarantees {
-            let mut challenges = BTreeMap::new();
-            for injection in
-                injections.iter().filter(|injection| injection.challenged.contains(guarantee))
-            {
-                *challenges.entry(injection.fault.clone()).or_default() += 1;
+            intact[*guarantee as usize] = scope.applies(*guarantee, column)
+                && matches!(status, GuaranteeStatus::Held { .. } | GuaranteeStatus::Waived { .. });
+        }
+        let is_challenged = survivals.count_challenges(injections, &intact);
+        for GuaranteeResult { guarantee, status } in &self.run.guarantees {
+            let needs_no_challenge =
+                column == Column::NoFaults && matches!(status, GuaranteeStatus::Held { .. });
+            let own = *guarantee as usize;
+            if is_challenged[own] || intact[own] && needs_no_challenge {
+                survivals.count_trial(*guarantee);
+                continue;
             }
             let outcome = match status {
                 _ if !scope.applies(*guarantee, column) => EntryResult::NotApplicable { why: None },
-                GuaranteeStatus::Held { .. }
-                    if !challenges.is_empty() || column == Column::NoFaults =>
-                {
-                    EntryResult::Held { trials: 1, challenges }
-                }
                 GuaranteeStatus::Held { missed, .. }
                 | GuaranteeStatus::NotChallenged { missed, .. } => {
                     let why = injections.iter().find_map(|injection| missed.get(&injection.fault));
@@ -406,9 +411,6 @@ impl CheckedTrial<'_> {
                 }
                 GuaranteeStatus::NotTested { reason, .. } => {
                     EntryResult::NotChallenged { why: Some(reason.clone()) }
-                }
-                GuaranteeStatus::Waived { .. } if !challenges.is_empty() => {
-                    EntryResult::Held { trials: 1, challenges }
                 }
                 GuaranteeStatus::Waived { .. } => EntryResult::NotChallenged { why: None },
                 GuaranteeStatus::Violated { .. } => continue,

@@ -6,6 +6,7 @@
 mod doubts;
 mod judgement;
 mod needs;
+mod survivals;
 mod table;
 #[cfg(test)]
 mod tests;
