@@ -25,7 +25,7 @@ impl Position {
     /// In debug builds, if `index` does not fit 32 bits. A history has fewer than 2^30 events.
     #[inline]
     pub const fn new(index: usize) -> Self {
-        debug_assert!(index <= u32::MAX as usize);
+        assert!(index <= u32::MAX as usize);
         Self(index as u32)
     }
 

@@ -54,7 +54,7 @@ pub(crate) struct NodeRange<I> {
 
 impl<I: Idx> NodeRange<I> {
     pub(crate) fn node(self, id: I) -> Node {
-        debug_assert!(id.index() < self.len);
+        assert!(id.index() < self.len);
         Node::new(self.first + id.index())
     }
 
