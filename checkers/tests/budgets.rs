@@ -262,8 +262,9 @@ fn checks_can_be_interrupted_in_every_phase() {
     let cases: Vec<(Box<dyn Checker>, History)> = vec![
         (cas_register(), registers(unique)),
         (cas_register(), registers(few)),
-        (Box::new(Linearizable::new(ModelKind::Kv)), strings(scaled(50_000), 5, 1, 1)),
-        (Box::new(Linearizable::with_model(Kv)), strings(scaled(200_000), 5, 1, 1)),
+        (Box::new(Linearizable::new(ModelKind::Kv)), strings(scaled(200_000), 5, 1, 1)),
+        // The search is exponential in the longest run of appends between two gets, which grows with the history.
+        (Box::new(Linearizable::with_model(Kv)), strings(20_000, 5, 1, 1)),
         (Box::new(Staleness::default()), registers(unique)),
         (transactions(false, "strict-serializable"), of(strict, false)),
         (transactions(false, "snapshot-isolation"), of(strict, false)),

@@ -41,7 +41,7 @@ fn a_volume_of_the_runs_own_lab_takes_disk_faults() {
 #[ignore = "a whole validation under Kubernetes"]
 fn a_validation_convicts_the_operator() {
     let sandbox = Sandbox::new();
-    sandbox.run(&format!("validate {STORE} --fail-on safety")).exits(1);
+    sandbox.run(&format!("validate {STORE} --fail-on safety --fail-fast")).exits(1);
 }
 
 #[test]
