@@ -4,6 +4,7 @@
 //! and stops at the first that is missing, which is then the next trial to run. So it has no state,
 //! and `deposed shrink` and the workers of `deposed validate` can drive it alike.
 
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -91,7 +92,7 @@ pub(crate) struct Reduction {
 impl Origin<'_> {
     /// Evaluates the trials so far, which are in the order of their start.
     pub(crate) fn reduce(&self, trials: &[Answer<'_>]) -> Reduction {
-        let cuts = &self.cuts();
+        let cuts = &Cuts { origin: self, first: self.cuts().next(), all: OnceCell::new() };
         let mut procedure =
             Procedure { origin: self, cuts, trials, hits: vec![None], is_done: false };
         let missing = procedure.simplify_all().err();
@@ -107,7 +108,7 @@ impl Origin<'_> {
         if simplest.is_none() && self.is_cut() {
             // Such a run is played again in parts. A part that has shown the finding is judged by its own later trials.
             let is_miss =
-                |trial: &&Answer<'_>| trial.hit == Some(false) && cuts.contains(trial.config);
+                |trial: &&Answer<'_>| trial.hit == Some(false) && cuts.all().contains(trial.config);
             repeats.runs += trials.iter().filter(is_miss).count() as u32;
         }
         Reduction {
@@ -137,8 +138,12 @@ impl Origin<'_> {
 
     /// Returns the parts of a long run that are worth a try before the whole: the experiment in which the
     /// violation appeared, once and then in rounds, those at the end, and ever more of those before it.
-    fn cuts(&self) -> Vec<TrialConfig> {
-        let Some(played) = self.played.filter(|_| self.is_cut()) else { return Vec::new() };
+    fn cuts(&self) -> impl Iterator<Item = TrialConfig> {
+        let played = self.played.filter(|_| self.is_cut());
+        played.into_iter().flat_map(|played| self.cuts_of(played))
+    }
+
+    fn cuts_of(&self, played: Played<'_>) -> impl Iterator<Item = TrialConfig> {
         let around = |earlier| played.experiments_around(self.violation, earlier);
         // A trial ends soon after its violation, whatever time the witness has.
         let last = played.experiment_at(self.violation.observed_ms.unwrap_or(u64::MAX));
@@ -150,7 +155,7 @@ impl Origin<'_> {
             (around(4), false),
             (0..usize::MAX, false),
         ];
-        let cut = |(positions, is_repeated)| {
+        let cut = move |(positions, is_repeated)| {
             let mut scenario = played.within(positions, Some(self.violation))?;
             if played.run.experiments.len() > 1 {
                 scenario.experiments =
@@ -168,7 +173,7 @@ impl Origin<'_> {
             };
             if is_repeated { self.in_rounds(&once) } else { Some(once) }
         };
-        parts.into_iter().filter_map(cut).collect()
+        parts.into_iter().filter_map(cut)
     }
 
     /// Returns a configuration that plays a part of a long run many times, unless it does so already.
@@ -193,9 +198,22 @@ type Hit = Option<usize>;
 /// The result of a part of the procedure. The error is the configuration whose result is missing.
 type Progress<T> = Result<T, Box<TrialConfig>>;
 
+/// The [cuts](Origin::cuts) of an origin. Most findings recur in the first, so the long ones are made on demand.
+struct Cuts<'a> {
+    origin: &'a Origin<'a>,
+    first: Option<TrialConfig>,
+    all: OnceCell<Vec<TrialConfig>>,
+}
+
+impl Cuts<'_> {
+    fn all(&self) -> &[TrialConfig] {
+        self.all.get_or_init(|| self.origin.cuts().collect())
+    }
+}
+
 struct Procedure<'a> {
     origin: &'a Origin<'a>,
-    cuts: &'a [TrialConfig],
+    cuts: &'a Cuts<'a>,
     trials: &'a [Answer<'a>],
     /// The origin, and then the first hit of each simpler configuration.
     hits: Vec<Hit>,
@@ -206,15 +224,15 @@ impl<'a> Procedure<'a> {
     /// The answers that matter most come first, because the time may run out at any step.
     fn simplify_all(&mut self) -> Progress<()> {
         let cuts = self.cuts;
-        let shared = cuts.first().and_then(|cut| self.origin.unshared.take_from(cut));
-        let has_recurred = self.try_cuts(shared.iter().chain(cuts.first()))?;
+        let shared = cuts.first.as_ref().and_then(|cut| self.origin.unshared.take_from(cut));
+        let has_recurred = self.try_cuts(shared.iter().chain(&cuts.first))?;
         if self.origin.violation.signature.anomaly != AnomalyKind::CannotRestart.as_str() {
             self.try_without_faults()?;
         }
         if !has_recurred
             && self.last().is_none()
             && self.origin.is_cut()
-            && !self.try_cuts(cuts.iter())?
+            && !self.try_cuts(cuts.all().iter())?
         {
             // A miss says nothing about a simplification of so rare a finding.
             return Ok(());
@@ -298,7 +316,7 @@ impl<'a> Procedure<'a> {
                 // The whole takes long. However little time there is, its first part is worth a try.
                 let is_untried =
                     |cut: &TrialConfig| self.trials.iter().all(|trial| trial.config != cut);
-                let first = self.cuts.first().cloned().filter(is_untried);
+                let first = self.cuts.first.clone().filter(is_untried);
                 return first.map_or(Ok(()), |cut| Err(cut.into()));
             }
             if self.repeat(hit, self.origin.repeats)?.hits > 0 {

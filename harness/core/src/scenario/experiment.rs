@@ -108,8 +108,15 @@ impl Experiment {
     /// Returns the position of the latest step before `position` that injects a fault as `name`.
     pub fn injection(&self, name: &str, position: usize) -> Option<usize> {
         let is_named = |step: &Step| matches!(step, Step::Inject { name: own, .. } if own == name);
-        let earlier = self.steps().take(position).enumerate();
-        earlier.filter(|(_, step)| is_named(step)).map(|(at, _)| at).last()
+        let mut start = self.step_count();
+        for steps in [&self.ending, &self.checkpoint, &self.strike, &self.setup] {
+            start -= steps.len();
+            let earlier = &steps[..position.saturating_sub(start).min(steps.len())];
+            if let Some(at) = earlier.iter().rposition(is_named) {
+                return Some(start + at);
+            }
+        }
+        None
     }
 
     /// Returns the experiment with what `change` makes of the step at each position. `None` removes it.
@@ -128,6 +135,9 @@ impl Experiment {
     #[must_use]
     pub fn keeping(&self, keep: impl Fn(usize) -> bool) -> Self {
         self.map_steps(|position, step| {
+            if !keep(position) {
+                return None;
+            }
             let is_removed =
                 |name: &str| self.injection(name, position).is_some_and(|at| !keep(at));
             let mut step = step.clone();
@@ -139,7 +149,7 @@ impl Experiment {
                 }
                 _ => true,
             };
-            (keep(position) && is_needed).then_some(step)
+            is_needed.then_some(step)
         })
     }
 

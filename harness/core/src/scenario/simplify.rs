@@ -27,7 +27,8 @@ impl Scenario {
         variants.extend((0..all.len()).map(|index| [&all[..index], &all[index + 1..]].concat()));
         for simplify in [with_fewer_faults, with_simpler_steps] {
             for (index, experiment) in all.iter().enumerate() {
-                for simpler in simplify(experiment) {
+                for simpler in simplify(experiment).into_iter().filter(|other| other != experiment)
+                {
                     variants.push([&all[..index], &[simpler], &all[index + 1..]].concat());
                 }
             }
@@ -69,7 +70,8 @@ fn with_fewer_faults(experiment: &Experiment) -> Vec<Experiment> {
 
 fn with_simpler_steps(experiment: &Experiment) -> Vec<Experiment> {
     let one_at_a_time = |change: fn(&Step) -> Step| {
-        (0..experiment.step_count()).map(move |changed| {
+        let steps = experiment.steps().enumerate();
+        steps.filter(move |&(_, step)| change(step) != *step).map(move |(changed, _)| {
             experiment
                 .map_steps(|at, step| Some(if at == changed { change(step) } else { step.clone() }))
         })
