@@ -59,7 +59,9 @@ fn place_in_system(key: &str) -> &'static str {
         | "committed_reads"
         | "consistency"
         | "damage"
+        | "fencing"
         | "lease"
+        | "mutex"
         | "progress"
         | "one_leader_per_epoch"
         | "rests_on_clocks"
@@ -69,7 +71,7 @@ fn place_in_system(key: &str) -> &'static str {
         "joined" => SERVICE,
         "unit" => "[service]\nready.client = true",
         "client" => "[primaries]",
-        "kind" => "[client]",
+        "kind" | "settings" => "[client]",
         "retries" | "acks" => "[client]\nkind = 'kafka'\n[client.settings]",
         "begin" | "reads" => {
             "[client]\nkind = 'postgres'\n[client.settings]\nuser = 'ann'\ndatabase = 'shop'\nprimary_query = 'SELECT 1'"
