@@ -283,7 +283,8 @@ fn durability_is_not_challenged_while_stranded_locks_stop_the_old_leaders_client
     assert_challenges(Durability, &[(blocked.replace("host-", "").as_str(), "partition")]);
     let by_write = blocked.replace("cas:2(", "own-client: write:2(");
     let on_other_key = by_write.replace("write:1(", "write:1:y(");
-    assert_challenges(Durability, &[(&by_write, "short_locks"), (&on_other_key, "short_locks")]);
+    let missing = "not known to have `short_locks`";
+    assert_challenges(Durability, &[(&by_write, missing), (&on_other_key, missing)]);
     // Without a Service, each connection stays on its server's host.
     assert_challenges(Durability, &[(&by_write.replace("served-by:1 ", ""), "host-partition")]);
 }
