@@ -167,18 +167,6 @@ impl Fencing {
             let missing = "no lock was acquired and no write was acknowledged";
             findings.undecided.push((Position::FIRST, Undecided::vacuous(history, missing).reason));
         }
-        if let Some(&first) = findings.unconfirmed_writes.iter().min()
-            && self.guarantees.durability
-            && !self.without_final_reads
-        {
-            let reason = format!(
-                "{} may be lost (the first is op {}): no final read, snapshot or log confirms \
-                 them; read every key after recovery, following a `final-phase` event",
-                counted(findings.unconfirmed_writes.len(), "acknowledged write"),
-                history.op(first).index()
-            );
-            findings.undecided.push((Position::FIRST, reason));
-        }
         for &position in facts.malformed.iter().take(MALFORMED_MAX) {
             let op = history.op(position);
             let index = op.index();
@@ -197,6 +185,19 @@ impl Fencing {
             findings.withhold(history, first);
         }
         findings
+    }
+
+    /// Reports the acknowledged `writes` that are known neither to survive nor to be lost, if that matters.
+    fn unconfirmed(&self, history: &History, writes: &[Position]) -> Option<Undecided> {
+        let matters = self.guarantees.durability && !self.without_final_reads;
+        let &first = writes.iter().min().filter(|_| matters)?;
+        let reason = format!(
+            "{} may be lost (the first is op {}): no final read, snapshot or log confirms \
+             them; read every key after recovery, following a `final-phase` event",
+            counted(writes.len(), "acknowledged write"),
+            history.op(first).index()
+        );
+        Some(Undecided::whole(history, reason).for_lack_of_reads())
     }
 
     /// Returns the waived guarantee that permits an anomaly; `None` if it is permitted by default.
@@ -255,8 +256,9 @@ impl Fencing {
         }
         figures.dual_leader_windows = findings.windows;
         figures.dual_leader_windows.sort_unstable();
-        let undecided = findings.undecided.into_iter();
-        let undecided = undecided.map(|(from, why)| Undecided::since(history, from, why)).collect();
+        let others = findings.undecided.into_iter();
+        let mut undecided = Vec::from_iter(self.unconfirmed(history, &findings.unconfirmed_writes));
+        undecided.extend(others.map(|(from, why)| Undecided::since(history, from, why)));
         let analysis =
             Analysis::from_findings(self.name(), summary(&figures), anomalies, undecided);
         let anomaly_count = figures.violations.values().map(|occurrences| occurrences.count).sum();

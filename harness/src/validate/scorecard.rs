@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use deposed_analysis::validation::{CheckedTrial, Column, Judgement, Scope};
 use deposed_analysis::{
-    Conditions, FindingRecord, FindingSummary, RunSummary, Severity, percentile,
+    Conditions, FindingRecord, FindingSummary, Gap, RunSummary, Severity, percentile,
 };
 use deposed_checkers::{AnomalyKind, Verdict};
 use deposed_core::scenario::Scenario;
@@ -94,6 +94,7 @@ impl Scoring<'_> {
             declined_faults: plan.system.declined_faults.clone(),
             has_client_retries: plan.system.has_client_retries,
             has_service: self.store.has_service,
+            alternatives: self.alternatives(),
             waived_anomalies: self.waived_anomalies(),
             failovers: self.failovers(),
             timers: plan.system.timers.clone(),
@@ -171,9 +172,7 @@ impl Scoring<'_> {
         let conditions = |record: &Record| {
             // Stress values are drawn anew for every trial, so no mark would ever hold for them again.
             let mut settings = record.trial.config.settings.clone();
-            settings.retain(|name, value| {
-                self.store.has_alternatives(&[(name.clone(), value.clone())].into())
-            });
+            settings.retain(|name, value| self.store.is_alternative(name, value));
             Conditions { workload: None, settings, faults: faults.clone() }
         };
         let mut seen_under = BTreeSet::from([finding.first, simplest].map(conditions));
@@ -198,6 +197,14 @@ impl Scoring<'_> {
             seen_under,
             ..FindingSummary::new(finding.signature(), Severity::Violation)
         }
+    }
+
+    fn alternatives(&self) -> Vec<String> {
+        let checked = self.records.iter().filter(|record| record.verdict().is_some());
+        let mut tried =
+            BTreeSet::from_iter(checked.flat_map(|record| &record.trial.config.settings));
+        tried.retain(|(name, value)| self.store.is_alternative(name, value));
+        tried.iter().map(|(name, value)| format!("{name}={value}")).collect()
     }
 
     fn waived_anomalies(&self) -> BTreeMap<String, BTreeMap<String, u64>> {
@@ -451,8 +458,7 @@ fn omission(noun: &str, names: BTreeSet<String>, why: &str) -> Option<Omission> 
     if names.is_empty() {
         return None;
     }
-    let first_line = why.lines().next().unwrap_or_default();
-    Some(Omission::of(noun, &Vec::from_iter(names), first_line.into()))
+    Some(Omission::of(noun, &Vec::from_iter(names), Gap::new(why).reason))
 }
 
 /// Says why a trial has told nothing about the store, if that is so.

@@ -317,9 +317,11 @@ impl Store {
 
     /// Whether some settings give an option one of its alternatives.
     pub(super) fn has_alternatives(&self, settings: &BTreeMap<String, String>) -> bool {
-        settings
-            .iter()
-            .any(|(name, value)| self.alternatives.get(name).is_some_and(|all| all.contains(value)))
+        settings.iter().any(|(name, value)| self.is_alternative(name, value))
+    }
+
+    pub(super) fn is_alternative(&self, option: &str, value: &String) -> bool {
+        self.alternatives.get(option).is_some_and(|all| all.contains(value))
     }
 
     /// Whether a fault is an operation that only adds load.

@@ -1480,6 +1480,19 @@ fn an_oddity_is_played_again_and_then_leaves_no_doubt() {
 }
 
 #[test]
+fn data_that_an_outage_has_put_out_of_reach_stays_in_doubt_without_a_replay() {
+    let records = simulate(0, |_, outcome| {
+        violate(outcome, "cannot-restart", is_at_rename);
+        let Some(found) = outcome.run.findings.first_mut() else { return };
+        found.impact = Impact::Availability;
+        let unread = Gap::new("unread").of(Guarantee::Durability);
+        outcome.run.unjudged = vec![Gap { at_ms: found.observed_ms, ..unread }];
+    });
+    assert!(records.iter().all(|record| record.replay_of().is_none()));
+    assert!(!scorecard(&records).judgement.doubts.is_empty());
+}
+
+#[test]
 fn a_trial_that_is_cut_off_keeps_what_was_odd() {
     let (records, replays) = with_one_gap(GapCause::Suspicious, &End::CutOff);
     assert_eq!(scorecard(&records).judgement.seen_once.len(), 1);

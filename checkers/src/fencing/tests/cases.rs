@@ -365,6 +365,7 @@ fn unconfirmed_writes_are_undecided() {
     let analysis = check(start().write(1, (0, 1), 33, "a", OK));
     assert_eq!(analysis.verdict, Verdict::Unknown);
     assert!(analysis.undecided[0].reason.contains("may be lost"), "{:?}", analysis.undecided);
+    assert!(analysis.undecided[0].lacks_reads);
 }
 
 #[test]

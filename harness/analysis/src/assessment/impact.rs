@@ -17,7 +17,9 @@ impl Impact {
     ) -> Self {
         match kind.guarantees()[0] {
             Guarantee::NoCrash if led_to_outage(kind, run, outages) => Self::Availability,
-            Guarantee::NoCrash | Guarantee::Recovery if recovery.stayed_down() => {
+            Guarantee::NoCrash | Guarantee::Recovery
+                if recovery.stayed_down() || run.was_down() =>
+            {
                 Self::Availability
             }
             _ => Self::of_kind(kind),

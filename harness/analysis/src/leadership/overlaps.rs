@@ -1,7 +1,8 @@
 //! Periods in which several nodes reported leading the same group.
 //!
 //! That alone is no defect: a leader that is cut off often still reports leading but cannot commit. It
-//! matters if more than one of them acknowledged writes.
+//! matters if more than one of them acknowledged writes, unless the epochs in their replies show that one had
+//! stopped when the other began.
 
 use deposed_history::{Leadership, groups};
 
@@ -22,6 +23,8 @@ pub struct LeaderOverlap {
     pub writes: Vec<(String, u64)>,
     /// Whether all those replies named their primary.
     pub is_named: bool,
+    /// Whether all those replies gave an epoch, and in none of them another of the nodes had already taken over.
+    pub(crate) is_handover: bool,
     /// The time in which replies show that two reported leaders were both acknowledging writes.
     pub(crate) both_writing: Option<Interval>,
 }
@@ -65,12 +68,17 @@ impl LeaderOverlap {
         let mut counts = Vec::new();
         let mut active = Vec::new();
         let mut is_named = true;
+        let mut is_handover = true;
         for node in &nodes {
             let own = writes[first..last].iter().filter(|w| w.node == node && w.time.to <= time.to);
             // The checker of locks judges what a late renewal has done.
             let own = Vec::from_iter(own.filter(|write| !write.is_renewal));
             counts.extend((!own.is_empty()).then(|| (node.clone(), own.len() as u64)));
             is_named &= own.iter().all(|write| write.primary.is_some());
+            let is_rival = |other: &&AcknowledgedWrite<'_>| {
+                other.node != node && nodes.iter().any(|leader| leader == other.node)
+            };
+            is_handover &= precede_successors(&own, writes[..last].iter().filter(is_rival));
             let from = own.iter().map(|write| write.time.to).min();
             active.extend(from.zip(own.last()).map(|(from, w)| Interval { from, to: w.time.from }));
         }
@@ -81,8 +89,26 @@ impl LeaderOverlap {
         });
         let longest = overlaps.max_by_key(|overlap| overlap.length());
         let both_writing = longest.filter(|overlap| is_named && overlap.length() > 0);
-        Self { group: group.map(Into::into), nodes, time, writes: counts, is_named, both_writing }
+        let group = group.map(Into::into);
+        Self { group, nodes, time, writes: counts, is_named, is_handover, both_writing }
     }
+}
+
+/// Returns whether each of one node's writes has an epoch that no rival has, and began before any rival had acknowledged a
+/// write in a later one. The writes are in order of invocation.
+fn precede_successors<'w, 'h: 'w>(
+    own: &[&AcknowledgedWrite<'h>],
+    rivals: impl Iterator<Item = &'w AcknowledgedWrite<'h>> + Clone,
+) -> bool {
+    let epoch = |write: &AcknowledgedWrite<'_>| write.primary.and_then(|primary| primary.epoch);
+    own.chunk_by(|a, b| epoch(a) == epoch(b)).filter_map(|term| term.last()).all(|last| {
+        let is_in_order = |rival: &AcknowledgedWrite<'_>| match epoch(rival).zip(epoch(last)) {
+            Some((theirs, ours)) if theirs > ours => last.time.from < rival.time.to,
+            Some((theirs, ours)) => theirs < ours,
+            None => false,
+        };
+        rivals.clone().all(is_in_order)
+    })
 }
 
 #[cfg(test)]

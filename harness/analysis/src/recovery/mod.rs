@@ -8,6 +8,7 @@
 
 mod calls;
 mod checkpoints;
+mod outage;
 mod progress;
 
 #[cfg(test)]
@@ -24,6 +25,7 @@ use serde::{Deserialize, Serialize};
 use crate::RunRecord;
 use calls::Calls;
 use checkpoints::Checkpoints;
+pub(crate) use outage::unread_in;
 pub use progress::Stall;
 
 /// The state of each part of the store after all faults were healed.

@@ -1,4 +1,4 @@
-use deposed_checkers::{Analysis, Budget, Guarantee, Undecided, Verdict};
+use deposed_checkers::{Analysis, AnomalyKind, Budget, Guarantee, Undecided, Verdict};
 use deposed_core::Node;
 use deposed_core::scenario::{
     Attempt, ExperimentEvent, ExperimentPart, ReadBackOccasion, Repair, Shortfall,
@@ -7,7 +7,7 @@ use deposed_history::{Header, Op};
 
 use super::*;
 use crate::script::{NO_CRASHES, history, plan};
-use crate::{Assessment, Check, CpuWait, GapCause, Run, SECOND};
+use crate::{Assessment, Check, CpuWait, GapCause, Impact, Run, SECOND};
 
 /// The record of a run on a machine with two processors and this many runnable tasks.
 fn record(runnable: f64) -> RunRecord {
@@ -121,6 +121,37 @@ fn only_a_check_that_lacks_the_reads_of_a_store_that_stayed_down_is_dated_by_tha
         let doubts = Assessment::new(run).unjudged();
         let doubt = doubts.iter().find(|doubt| doubt.reason.contains("set-full")).unwrap();
         assert_eq!(doubt.at_ms.is_some(), is_dated, "{doubt:?}");
+    }
+}
+
+#[test]
+fn a_store_is_down_if_no_replica_runs_or_none_answers_the_final_reads() {
+    let down = |nodes: &[&str]| {
+        let lacks = |node: &&str| Shortfall::new(Duty::Run { node: (*node).into() }, "no process");
+        let attempt = attempt(None, &Vec::from_iter(nodes.iter().map(lacks)));
+        vec![ExperimentEvent::CheckedLast { attempt }]
+    };
+    let unread = lasting(Duty::ReadBack { node: None, keys: vec!["old".into()] }, "no quorum");
+    let unanswered = vec![
+        ExperimentEvent::ReadBackBegan { occasion: ReadBackOccasion::Final },
+        ExperimentEvent::ReadBackEnded { attempt: attempt(None, &[unread]) },
+    ];
+    let all = || down(&["n1", "n2", "n3"]);
+    for (events, was_down, has_ended_down) in [
+        (down(&["n1", "n2"]), false, false),
+        ([down(&["n1", "n2"]), unanswered].concat(), true, true),
+        (all(), true, true),
+        ([all(), down(&[])].concat(), true, false),
+    ] {
+        let (plan, record, history) = (&three_nodes(), &record(0.5), &ending_with(HEALED, events));
+        let unread = Undecided::whole(history, "no final read").for_lack_of_reads();
+        let analysis = Analysis::from_findings("set-full", "", Vec::new(), vec![unread]);
+        let checks = &[Check { analysis, elapsed_ms: 0 }];
+        let run = Run { plan, record, history, crashes: &NO_CRASHES, checks };
+        let impact = Impact::in_run(&AnomalyKind::CannotRestart, &run, &Recovery::default(), &[]);
+        assert_eq!(impact == Impact::Availability, was_down);
+        let doubts = Assessment::new(run).unjudged();
+        assert_eq!(doubts.iter().any(|doubt| doubt.reason.contains("[recover]")), has_ended_down);
     }
 }
 

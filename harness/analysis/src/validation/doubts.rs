@@ -6,6 +6,7 @@
 //! | saw something odd | were not made, or saw it again | A doubt |
 //! | saw something odd that another experiment saw too | | A doubt |
 //! | saw something odd | broke that guarantee under the same faults | The finding stands for it, unless safety is at stake |
+//! | could not read the data, after a finding that took the store down | are left to its reduction | A doubt |
 //! | saw something odd | did not see it | Seen once: no entry of it holds, and it is a doubt if safety is at stake |
 //!
 //! The danger is repeating until all is green. So nothing here touches a violation, and what was odd stays on the page.
@@ -52,6 +53,17 @@ pub fn open_gaps(run: &RunSummary) -> impl Iterator<Item = &Gap> + Clone {
     run.unjudged.iter().filter(|gap| {
         !findings_for(run, gap).any(|found| may_share_experiment(run, gap.at_ms, found.observed_ms))
     })
+}
+
+/// Returns whether a gap concerns data that a finding of its experiment has put out of reach. No replay could settle that
+/// doubt, and the finding's reduction plays the experiment again anyway.
+pub fn follows_outage(run: &RunSummary, gap: &Gap) -> bool {
+    let is_outage = |found: &FindingRecord| {
+        found.is_violation()
+            && found.impact == Impact::Availability
+            && may_share_experiment(run, gap.at_ms, found.observed_ms)
+    };
+    gap.impact == Impact::Safety && gap.at_ms.is_some() && run.findings.iter().any(is_outage)
 }
 
 /// Returns whether a gap shows again in a replay. A store that is stuck may fail another duty first each time.

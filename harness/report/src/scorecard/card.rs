@@ -71,6 +71,9 @@ pub struct Scorecard {
     /// Whether clients went through a Service.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_service: bool,
+    /// The alternatives that some trials gave to the options, each as `NAME=VALUE`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub alternatives: Vec<String>,
     /// The number of each anomaly that was seen and not judged, by the setting that waives it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub waived_anomalies: BTreeMap<String, BTreeMap<String, u64>>,

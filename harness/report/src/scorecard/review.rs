@@ -147,6 +147,12 @@ impl Scorecard {
             declared.consistency.iter().map(|level| format!("Transactions are held to {level}.")),
         );
         sentences.extend(assumptions::clocks(declared, &Vec::from_iter(rows)));
+        if !self.alternatives.is_empty() {
+            sentences.push(format!(
+                "Trials with other settings ({}) were held to what the store promises with those.",
+                self.alternatives.join(", ")
+            ));
+        }
         for (setting, counts) in &self.waived_anomalies {
             let seen =
                 counts.iter().map(|(anomaly, &number)| format!("{} {anomaly}", count(number)));

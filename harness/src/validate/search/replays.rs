@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use deposed_analysis::Gap;
-use deposed_analysis::validation::{open_gaps, recurs_in, tries_in};
+use deposed_analysis::validation::{follows_outage, open_gaps, recurs_in, tries_in};
 
 use super::Search;
 use crate::campaign::TrialConfig;
@@ -68,6 +68,7 @@ impl Search<'_> {
                 Some(tries_in(replay.checked_run()?, replay.rounds_played(), run, gap))
             });
             tries.sum::<usize>() < ODDITY_ROUNDS
+                && !follows_outage(run, gap)
                 && !others.clone().any(|other| recurs_in(other, gap))
         };
         let times = Vec::from_iter(open_gaps(run).filter(is_open).map(|gap| gap.at_ms));

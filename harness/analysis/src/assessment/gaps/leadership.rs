@@ -138,7 +138,7 @@ fn old_leader_untested(assessment: &Assessment<'_>) -> Option<Gap> {
 /// Reports the longest period in which two reported leaders both acknowledged writes. Without epochs in
 /// the replies, a history cannot tell that from leadership that moved back and forth between polls.
 fn two_writers<'a>(overlaps: impl Iterator<Item = &'a LeaderOverlap>) -> Option<Gap> {
-    let contested = overlaps.filter(|overlap| overlap.writes.len() > 1);
+    let contested = overlaps.filter(|overlap| overlap.writes.len() > 1 && !overlap.is_handover);
     let overlap = contested.max_by_key(|overlap| overlap.time.length())?;
     let list = |words: Vec<String>| words.join(" and ");
     let nodes = list(overlap.writes.iter().map(|(node, _)| node.clone()).collect());
@@ -232,6 +232,11 @@ mod tests {
                 ),
                 ("lead:a lead:a+b via:a via:b lead:b", "their clients had 1 and 1"),
                 ("lead:a w:a lead:a+b fail:a w:b lead:b via:a", ""),
+                ("lead:a lead:a+b w:a1 w:a1 w:b2 lead:b", ""),
+                ("lead:a lead:a+b w:a1 w:b2 w:a1@other lead:b", "they acknowledged 2 and 1"),
+                ("lead:b w:b2 lead:a+b w:a1@other w:b2 lead:b", "they acknowledged 1 and 1"),
+                ("lead:a lead:a+b w:a1 w:b1 lead:b", "they acknowledged 1 and 1"),
+                ("lead:a lead:a+b w:a w:b lead:b", "they acknowledged 1 and 1"),
                 ("lead:a/x+b/y w:a w:b w:a", ""),
                 ("lead:a lead:a+b renew:a via:b lead:b", ""),
             ],

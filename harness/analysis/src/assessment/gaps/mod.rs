@@ -20,6 +20,10 @@ use crate::{Assessment, Gap, GapCause, Impact, Interval, Run, RunRecord};
 /// The share of a time without a wait for a processor, below which a store has been starved.
 const STARVED_BELOW: f64 = 0.5;
 
+/// The one reason that stands for all checks which lack the final reads of a store that is down.
+const UNCHECKED_DATA: &str =
+    "its data could not be checked, since the store stayed down and no [recover] brought it back";
+
 /// Returns whether something other than the store or a fault may have caused any anomaly of a run.
 pub(crate) fn voids_findings(run: Run<'_>, faults: &[Injection]) -> bool {
     disks::full_disk(run, faults).is_some() || predecessor::may_explain_anomaly(run)
@@ -124,7 +128,11 @@ impl Assessment<'_> {
             let parts = check.undecided.iter().filter(|part| !part.is_vacuous());
             let lacks_only_reads = parts.clone().all(|part| part.lacks_reads);
             let Some(part) = parts.min_by_key(|part| part.window.1) else { continue };
-            let gap = Gap::new(format!("not decided by {}: {}", check.checker, part.reason));
+            let gap = if lacks_only_reads && self.run.has_ended_down() {
+                Gap::new(UNCHECKED_DATA)
+            } else {
+                Gap::new(format!("not decided by {}: {}", check.checker, part.reason))
+            };
             let gap = Gap { at_ms: self.given_up_ms().filter(|_| lacks_only_reads), ..gap };
             let waived =
                 self.waivers.at(self.run.history.get(part.window.1).map_or(0, |op| op.time()));
@@ -133,7 +141,10 @@ impl Assessment<'_> {
                 open.push(Gap { guarantee: check.guarantee, ..gap });
                 continue;
             }
-            let promised = of_workload.iter().filter(|&&guarantee| !waived.contains(guarantee));
+            // The final reads would not have told who led.
+            let is_at_stake = |guarantee| !lacks_only_reads || guarantee != Guarantee::OneLeader;
+            let promised =
+                of_workload.iter().filter(|&&own| !waived.contains(own) && is_at_stake(own));
             open.extend(promised.map(|&guarantee| gap.clone().of(guarantee)));
         }
         open.into_iter().map(|gap| self.with_impact(gap)).collect()

@@ -4,12 +4,12 @@
 
 use deposed_checkers::Guarantee;
 use deposed_core::scenario::{
-    Attempt, Duty, ReadBackOccasion, ReadBackRecord, Repair, Shortfall, last_checkpoint,
+    Attempt, Duty, ReadBackOccasion, ReadBackRecord, Repair, last_checkpoint,
 };
 use deposed_history::{Injection, Moment};
 
 use super::{Gap, lacked_processor};
-use crate::recovery::{Doubt, Failure, RecoveryResult, Subject};
+use crate::recovery::{Doubt, Failure, RecoveryResult, Subject, unread_in};
 use crate::route::owed_by_entrance;
 use crate::{Assessment, GapCause, Interval, RunRecord, Status};
 
@@ -189,12 +189,6 @@ fn has_preempted_read_back(faults: &[Injection], probe: Moment, read_ns: u64) ->
     let is_unread =
         |fault: &Injection| fault.begin.time < probe.time && read_ns < Interval::of_fault(fault).to;
     !is_foreseen && faults.iter().any(is_unread)
-}
-
-/// Returns the shortfall of a read-back in which no node would read some acknowledged data.
-fn unread_in(attempt: &Attempt) -> Option<&Shortfall> {
-    let mut shortfalls = attempt.shortfalls.iter();
-    shortfalls.find(|shortfall| shortfall.duty.node().is_none() && shortfall.has_worked)
 }
 
 /// Reports the stalls that are no violations only because the run had no second one. They leave the verdict of that

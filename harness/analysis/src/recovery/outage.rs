@@ -1,0 +1,53 @@
+//! Tells a store that is down as a whole from one that has lost some nodes.
+//!
+//! A checkpoint asks nothing of the clients once it has found a node down. And how many nodes a store can do without
+//! differs from store to store. So only two cases are certain: every replica is down, or no node answers the final reads.
+
+use deposed_core::scenario::{
+    Attempt, Duty, ExperimentRecord, ReadBackOccasion, ReadBackRecord, Shortfall, last_checkpoint,
+};
+
+use crate::Run;
+
+impl Run<'_> {
+    /// Returns whether the whole store was down at some checkpoint.
+    pub(crate) fn was_down(&self) -> bool {
+        self.attempts().iter().any(|attempt| self.has_no_replica_up(attempt))
+            || self.has_ended_down()
+    }
+
+    /// Returns whether the whole store was still down after the last repair.
+    pub(crate) fn has_ended_down(&self) -> bool {
+        let Some(last) = self.attempts().pop().filter(Attempt::needs_repair) else { return false };
+        let is_unanswered = |read_back: ReadBackRecord| {
+            read_back.occasion == ReadBackOccasion::Final && unread_in(&read_back.attempt).is_some()
+        };
+        self.has_no_replica_up(&last)
+            || ReadBackRecord::all(self.history).pop().is_some_and(is_unanswered)
+    }
+
+    /// Returns the attempts at all checkpoints, in order.
+    fn attempts(&self) -> Vec<Attempt> {
+        let experiments = ExperimentRecord::all(self.history).into_iter();
+        let checkpoints = experiments.flat_map(|experiment| experiment.checkpoints);
+        let earlier = checkpoints.flat_map(|checkpoint| checkpoint.attempts);
+        earlier.chain(last_checkpoint(self.history)).collect()
+    }
+
+    fn has_no_replica_up(&self, attempt: &Attempt) -> bool {
+        let cluster = &self.plan.cluster;
+        let nodes = cluster.nodes.iter().map(|node| node.name.to_string());
+        let mut replicas = nodes.filter(|node| !cluster.helpers.contains(node));
+        let is_down = |node| {
+            let duty = Duty::Run { node };
+            attempt.shortfalls.iter().any(|shortfall| shortfall.duty == duty)
+        };
+        !attempt.shortfalls.is_empty() && replicas.all(is_down)
+    }
+}
+
+/// Returns the shortfall of a read-back in which no node would read some acknowledged data.
+pub(crate) fn unread_in(attempt: &Attempt) -> Option<&Shortfall> {
+    let mut shortfalls = attempt.shortfalls.iter();
+    shortfalls.find(|shortfall| shortfall.duty.node().is_none() && shortfall.has_worked)
+}
