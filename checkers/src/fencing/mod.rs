@@ -256,9 +256,10 @@ impl Fencing {
         }
         figures.dual_leader_windows = findings.windows;
         figures.dual_leader_windows.sort_unstable();
-        let others = findings.undecided.into_iter();
-        let mut undecided = Vec::from_iter(self.unconfirmed(history, &findings.unconfirmed_writes));
-        undecided.extend(others.map(|(from, why)| Undecided::since(history, from, why)));
+        let parts = findings.undecided.into_iter();
+        let parts = parts.map(|(from, why)| Undecided::since(history, from, why));
+        let undecided =
+            parts.chain(self.unconfirmed(history, &findings.unconfirmed_writes)).collect();
         let analysis =
             Analysis::from_findings(self.name(), summary(&figures), anomalies, undecided);
         let anomaly_count = figures.violations.values().map(|occurrences| occurrences.count).sum();

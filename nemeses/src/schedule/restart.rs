@@ -48,7 +48,9 @@ pub(super) async fn restart(
 ) -> Restart {
     let Coordinator { cx, locks, .. } = run;
     // A store that waits for its operator lives on for ever, and the checkpoint calls one.
-    let waits_max = if cx.system.recovery_procedure().is_some() { 1 } else { START_WAITS };
+    let procedure = cx.system.recovery_procedure();
+    let may_await_operator = procedure.is_some_and(|procedure| !procedure.occasions().is_empty());
+    let waits_max = if may_await_operator { 1 } else { START_WAITS };
     let attempts = async {
         let mut excused = BTreeSet::new();
         let mut waits = 0;

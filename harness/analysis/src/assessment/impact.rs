@@ -17,9 +17,7 @@ impl Impact {
     ) -> Self {
         match kind.guarantees()[0] {
             Guarantee::NoCrash if led_to_outage(kind, run, outages) => Self::Availability,
-            Guarantee::NoCrash | Guarantee::Recovery
-                if recovery.stayed_down() || run.was_down() =>
-            {
+            Guarantee::NoCrash | Guarantee::Recovery if recovery.stayed_down() => {
                 Self::Availability
             }
             _ => Self::of_kind(kind),
@@ -27,13 +25,16 @@ impl Impact {
     }
 }
 
-/// Returns whether some crash of a kind was followed at once by an outage longer than the recovery time.
+/// Returns whether some crash of a kind was followed at once by an outage that outlasted the recovery time, or
+/// lasted until a repair.
 fn led_to_outage(kind: &AnomalyKind, run: &Run<'_>, outages: &[Interval]) -> bool {
     let recovery_ns = run.plan.limits.recovery_time().as_nanos() as u64;
     let crashes = run.crashes.found.iter().filter(|crash| crash.kind == *kind);
     let mut times = crashes.filter_map(|crash| u64::try_from(crash.time_ns?).ok());
     times.any(|time| {
-        outages.iter().any(|outage| outage.from <= time + SECOND && time + recovery_ns <= outage.to)
+        let follows =
+            |outage: &Interval| outage.from <= time + SECOND && time + recovery_ns <= outage.to;
+        outages.iter().any(follows) || run.was_down_after(time)
     })
 }
 

@@ -88,7 +88,8 @@ impl LeaderOverlap {
             to: active[a].to.min(active[b].to),
         });
         let longest = overlaps.max_by_key(|overlap| overlap.length());
-        let both_writing = longest.filter(|overlap| is_named && overlap.length() > 0);
+        let both_writing =
+            longest.filter(|overlap| is_named && !is_handover && overlap.length() > 0);
         let group = group.map(Into::into);
         Self { group, nodes, time, writes: counts, is_named, is_handover, both_writing }
     }

@@ -1,7 +1,7 @@
-//! Tells a store that is down as a whole from one that has lost some nodes.
+//! Tells a store that is down, for all its data or a part, from one that has only lost some nodes.
 //!
 //! A checkpoint asks nothing of the clients once it has found a node down. And how many nodes a store can do without
-//! differs from store to store. So only two cases are certain: every replica is down, or no node answers the final reads.
+//! differs from store to store. So only two cases are certain: every replica is down, or no node answers some final reads.
 
 use deposed_core::scenario::{
     Attempt, Duty, ExperimentRecord, ReadBackOccasion, ReadBackRecord, Shortfall, last_checkpoint,
@@ -10,17 +10,22 @@ use deposed_core::scenario::{
 use crate::Run;
 
 impl Run<'_> {
-    /// Returns whether the whole store was down at some checkpoint.
-    pub(crate) fn was_down(&self) -> bool {
-        self.attempts().iter().any(|attempt| self.has_no_replica_up(attempt))
-            || self.has_ended_down()
+    /// Returns whether the store was down at the first checkpoint after a time, in nanoseconds since the start of the run.
+    pub(crate) fn was_down_after(&self, time_ns: u64) -> bool {
+        let mut later = self.attempts();
+        later.retain(|attempt| attempt.ended_ns >= time_ns);
+        let Some(first) = later.first() else { return false };
+        self.has_no_replica_up(first)
+            || later.iter().all(Attempt::needs_repair) && self.has_ended_down()
     }
 
-    /// Returns whether the whole store was still down after the last repair.
+    /// Returns whether the store was still down after the last repair.
     pub(crate) fn has_ended_down(&self) -> bool {
         let Some(last) = self.attempts().pop().filter(Attempt::needs_repair) else { return false };
         let is_unanswered = |read_back: ReadBackRecord| {
-            read_back.occasion == ReadBackOccasion::Final && unread_in(&read_back.attempt).is_some()
+            read_back.occasion == ReadBackOccasion::Final
+                && !self.record.follows_signal(read_back.ended.time)
+                && unread_in(&read_back.attempt).is_some()
         };
         self.has_no_replica_up(&last)
             || ReadBackRecord::all(self.history).pop().is_some_and(is_unanswered)

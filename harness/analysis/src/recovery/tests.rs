@@ -7,7 +7,7 @@ use deposed_history::{Header, Op};
 
 use super::*;
 use crate::script::{NO_CRASHES, history, plan};
-use crate::{Assessment, Check, CpuWait, GapCause, Impact, Run, SECOND};
+use crate::{Assessment, Check, CpuWait, Crash, Crashes, GapCause, Impact, Run, SECOND};
 
 /// The record of a run on a machine with two processors and this many runnable tasks.
 fn record(runnable: f64) -> RunRecord {
@@ -142,13 +142,18 @@ fn a_store_is_down_if_no_replica_runs_or_none_answers_the_final_reads() {
         ([down(&["n1", "n2"]), unanswered].concat(), true, true),
         (all(), true, true),
         ([all(), down(&[])].concat(), true, false),
+        // The store had got over the crash before something else took it down.
+        ([down(&[]), all()].concat(), false, true),
     ] {
         let (plan, record, history) = (&three_nodes(), &record(0.5), &ending_with(HEALED, events));
         let unread = Undecided::whole(history, "no final read").for_lack_of_reads();
         let analysis = Analysis::from_findings("set-full", "", Vec::new(), vec![unread]);
         let checks = &[Check { analysis, elapsed_ms: 0 }];
-        let run = Run { plan, record, history, crashes: &NO_CRASHES, checks };
-        let impact = Impact::in_run(&AnomalyKind::CannotRestart, &run, &Recovery::default(), &[]);
+        let kind = AnomalyKind::CannotRestart;
+        let refusal = Crash { kind: kind.clone(), time_ns: Some(0), ..Crash::on("n1") };
+        let crashes = &Crashes { found: vec![refusal], ..Crashes::default() };
+        let run = Run { plan, record, history, crashes, checks };
+        let impact = Impact::in_run(&kind, &run, &Recovery::default(), &[]);
         assert_eq!(impact == Impact::Availability, was_down);
         let doubts = Assessment::new(run).unjudged();
         assert_eq!(doubts.iter().any(|doubt| doubt.reason.contains("[recover]")), has_ended_down);

@@ -61,9 +61,11 @@ pub fn follows_outage(run: &RunSummary, gap: &Gap) -> bool {
     let is_outage = |found: &FindingRecord| {
         found.is_violation()
             && found.impact == Impact::Availability
+            && found.observed_ms <= gap.at_ms
             && may_share_experiment(run, gap.at_ms, found.observed_ms)
     };
-    gap.impact == Impact::Safety && gap.at_ms.is_some() && run.findings.iter().any(is_outage)
+    let is_about_data = gap.impact == Impact::Safety && gap.guarantee != Some(Guarantee::OneLeader);
+    is_about_data && gap.at_ms.is_some() && run.findings.iter().any(is_outage)
 }
 
 /// Returns whether a gap shows again in a replay. A store that is stuck may fail another duty first each time.

@@ -149,7 +149,7 @@ impl Scorecard {
         sentences.extend(assumptions::clocks(declared, &Vec::from_iter(rows)));
         if !self.alternatives.is_empty() {
             sentences.push(format!(
-                "Trials with other settings ({}) were held to what the store promises with those.",
+                "Some trials had other settings, with which the store may promise less: {}.",
                 self.alternatives.join(", ")
             ));
         }

@@ -22,7 +22,7 @@ const STARVED_BELOW: f64 = 0.5;
 
 /// The one reason that stands for all checks which lack the final reads of a store that is down.
 const UNCHECKED_DATA: &str =
-    "its data could not be checked, since the store stayed down and no [recover] brought it back";
+    "some data could not be checked, since the store stayed down and no [recover] brought it back";
 
 /// Returns whether something other than the store or a fault may have caused any anomaly of a run.
 pub(crate) fn voids_findings(run: Run<'_>, faults: &[Injection]) -> bool {
