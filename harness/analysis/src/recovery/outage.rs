@@ -32,7 +32,7 @@ impl Run<'_> {
     }
 
     /// Returns the attempts at all checkpoints, in order.
-    fn attempts(&self) -> Vec<Attempt> {
+    pub(crate) fn attempts(&self) -> Vec<Attempt> {
         let experiments = ExperimentRecord::all(self.history).into_iter();
         let checkpoints = experiments.flat_map(|experiment| experiment.checkpoints);
         let earlier = checkpoints.flat_map(|checkpoint| checkpoint.attempts);

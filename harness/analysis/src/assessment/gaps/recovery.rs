@@ -3,9 +3,7 @@
 //! How soon a store recovers is a question of availability. Only data that was never read casts doubt on its safety.
 
 use deposed_checkers::Guarantee;
-use deposed_core::scenario::{
-    Attempt, Duty, ReadBackOccasion, ReadBackRecord, Repair, last_checkpoint,
-};
+use deposed_core::scenario::{Attempt, Duty, ReadBackOccasion, ReadBackRecord, Repair};
 use deposed_history::{Injection, Moment};
 
 use super::{Gap, lacked_processor};
@@ -16,9 +14,7 @@ use crate::{Assessment, GapCause, Interval, RunRecord, Status};
 impl Assessment<'_> {
     /// Returns the last attempt to see the store recovered.
     pub(crate) fn last_attempt(&self) -> Option<Attempt> {
-        let checkpoints = self.experiments.iter().flat_map(|record| &record.checkpoints);
-        let earlier = checkpoints.flat_map(|checkpoint| &checkpoint.attempts).next_back().cloned();
-        last_checkpoint(self.run.history).pop().or(earlier)
+        self.run.attempts().pop()
     }
 
     /// Returns the time in milliseconds at which a store that stayed down was given up. What could not be read from it
