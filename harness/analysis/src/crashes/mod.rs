@@ -533,7 +533,8 @@ fn unexplained(Death { node, service, status, at, lacked_memory, .. }: &Death) -
             "the server of {service} died on {node} {when}, but not by a fault, and only its parent process knows how"
         ))
         .advice(format!(
-            "see nodes/{node}/, and add the line that it logs to `crash` or, if it stops on purpose, to `shutdown` under [logs]"
+            "see nodes/{node}/, and add the line that it logs to `crash` or, if it stops on purpose, to `shutdown` under [logs]; \
+             if it was only a step of `start`, keep that from listening on the service's ports"
         )),
     }
 }
