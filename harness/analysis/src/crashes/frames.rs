@@ -30,6 +30,10 @@ static COMMON: LazyLock<Regex> = LazyLock::new(|| {
     ))
 });
 
+/// The frame of a thread that was only waiting, in a report that has the traces of all threads.
+static WAITING: LazyLock<Regex> =
+    LazyLock::new(|| regex(r"\(_*(?:pthread_cond_\w*wait|epoll_p?wait|(?:clock_)?nanosleep)\+0x"));
+
 /// Returns the innermost functions of the store in a crash report, innermost first.
 pub(super) fn top(lines: &[LogLine]) -> Vec<String> {
     // The JVM prints the root cause last, and Python the exception that ended the program.
@@ -37,7 +41,9 @@ pub(super) fn top(lines: &[LogLine]) -> Vec<String> {
         |line: &LogLine| line.text.starts_with("Caused by: ") || line.text.starts_with("Traceback");
     let trace = &lines[lines.iter().rposition(begins_trace).unwrap_or(0)..];
     let mut frames = Vec::new();
-    for line in trace {
+    let threads = trace.split(|line| line.text.trim().is_empty());
+    let running = threads.filter(|thread| !thread.iter().any(|line| WAITING.is_match(&line.text)));
+    for line in running.flatten() {
         let text = line.text.trim_end();
         if let Some(frame) = PYTHON_FRAME.captures(text) {
             // Python prints the innermost frame last.
@@ -80,6 +86,10 @@ mod tests {
             (
                 "/lib/libc.so.6(+0x3c050)[0x7f]\ndb(dictFind+0x2a)[0x55]\n#1 0x00005 in serve (c=1) at a.c:3",
                 "dictFind serve",
+            ),
+            (
+                "7 worker\nlibc.so.6(pthread_cond_wait+0x128) [0x7f]\ndb(popJob+0x6b) [0x55]\n\n6 db *\ndb(serve+0x4b0) [0x55]",
+                "serve",
             ),
             ("TypeError: x\n    at Log.cut (/db/log.js:1:2)", "Log.cut"),
             ("FATAL: could not open file (No such file)", ""),

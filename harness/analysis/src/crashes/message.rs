@@ -29,10 +29,11 @@ static MINOR_LEVEL: LazyLock<Regex> = LazyLock::new(|| {
 static JSON_FIELD: LazyLock<Regex> =
     LazyLock::new(|| regex(r#""(?:msg|message|error)":\s*"((?:[^"\\]|\\.)*)""#));
 
-/// Whether a line only announces the report that follows.
+/// Whether a line only announces or divides a report. A rule may follow the log's own prefix.
 pub(super) fn is_banner(text: &str) -> bool {
-    text.trim_start().starts_with(['=', '*', '#', '-'])
-        && text.trim_end().ends_with(['=', '*', '#', '-'])
+    let text = text.trim();
+    text.starts_with(['=', '*', '#', '-']) && text.ends_with(['=', '*', '#', '-'])
+        || ["===", "***", "###", "---"].iter().any(|rule| text.ends_with(rule))
 }
 
 /// Returns the message of a report whose first line matched a crash pattern.

@@ -507,10 +507,10 @@ fn symptom(status: Option<ExitStatus>, message: Option<&str>) -> Symptom {
     }
 }
 
-fn logged(log: &CollectedLog, CrashReport { pattern, lines, .. }: CrashReport) -> Crash {
+fn logged(log: &CollectedLog, CrashReport { pattern, lines, cause, .. }: CrashReport) -> Crash {
     Crash {
         time_ns: lines[0].time_ns,
-        message: Some(message::of_report(&lines)),
+        message: Some(message::of_report(&lines[cause.unwrap_or(0)..])),
         frames: frames::top(&lines),
         file: Some(log.file.clone()),
         pattern: Some(pattern),

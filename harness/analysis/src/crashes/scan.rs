@@ -11,6 +11,8 @@ use crate::excuses::{Excuses, Symptom};
 
 /// The most lines of one crash report that are kept.
 const REPORT_LINES_MAX: usize = 200;
+/// The time that a handler of crashes may take to write the report that its banner announces, in nanoseconds.
+const HANDLER_NS: i64 = 5_000_000_000;
 /// The most crash reports of one log that are kept, with an excuse and without. All are counted.
 const REPORTS_MAX: usize = 1000;
 /// The number of lines that are kept from before a death.
@@ -23,6 +25,8 @@ pub(super) struct CrashReport {
     pub(super) pattern: String,
     pub(super) written: Span,
     pub(super) lines: Vec<LogLine>,
+    /// The position of the first of them that matches a crash pattern and is no banner.
+    pub(super) cause: Option<usize>,
     /// Whether a fault excuses it for certain.
     pub(super) is_excused: bool,
 }
@@ -82,6 +86,7 @@ impl<'a> Scan<'a> {
             .then(|| patterns.crash.matches(&line.text).into_iter().next())
             .flatten()
             .map(|index| &patterns.crash.patterns()[index]);
+        let is_cause = pattern.is_some() && !is_banner(&line.text);
         let open = self.reports.last_mut().filter(|_| self.in_report);
         // An excused report must not swallow a crash that has no excuse.
         let open = open.filter(|report| {
@@ -90,6 +95,7 @@ impl<'a> Scan<'a> {
                 || excuses.explain(Symptom::Abort, &self.log.node, written)
         });
         if let Some(report) = open.filter(|report| report.continues_with(&line, written, pattern)) {
+            report.cause = report.cause.or(is_cause.then_some(report.lines.len()));
             report.lines.push(line.clone());
         } else {
             self.in_report = false;
@@ -99,7 +105,8 @@ impl<'a> Scan<'a> {
                 if alike.count() < REPORTS_MAX {
                     let pattern = pattern.clone();
                     let lines = vec![line.clone()];
-                    self.reports.push(CrashReport { pattern, written, lines, is_excused });
+                    let cause = is_cause.then_some(0);
+                    self.reports.push(CrashReport { pattern, written, lines, cause, is_excused });
                     self.in_report = true;
                 } else if is_excused {
                     self.excused += 1;
@@ -127,11 +134,13 @@ impl<'a> Scan<'a> {
 impl CrashReport {
     /// Whether a line, which may match a crash `pattern` itself, belongs to this report.
     fn continues_with(&self, line: &LogLine, written: Span, pattern: Option<&String>) -> bool {
+        let has_banner = is_banner(&self.lines[0].text);
+        let slack_ns = if has_banner && pattern.is_none() { HANDLER_NS } else { 0 };
         // The intervals of consecutive polls overlap.
-        written.overlaps(self.written)
+        written.overlaps(Span { to_ns: self.written.to_ns + slack_ns, ..self.written })
             && self.lines.len() < REPORT_LINES_MAX
             && (pattern != Some(&self.pattern) || self.is_chained())
-            && (!line.begins_entry() || is_banner(&self.lines[0].text))
+            && (!line.begins_entry() || has_banner)
     }
 
     /// Whether Python has announced the traceback of a further exception.

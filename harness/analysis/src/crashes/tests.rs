@@ -27,7 +27,8 @@ impl Case<'_> {
         };
         let mut plan = plan();
         plan.cluster.nodes = ["n1", "n2", "n3"].map(|n| Node::new(n, [10, 0, 0, 1].into())).into();
-        plan.system.crash_patterns = vec!["^panic".into(), "^Traceback".into()];
+        plan.system.crash_patterns =
+            ["^panic", "^Traceback", "REPORT", "Halt"].map(Into::into).into();
         plan.system.shutdown_patterns = vec!["^demoting".into(), "no peers$".into()];
         let batches = (1..).zip(self.lines);
         let log = CollectedLog {
@@ -114,6 +115,22 @@ fn a_failing_disk_does_not_excuse_a_null_pointer_but_damaged_data_does() {
     Case { script, deaths, lines: &[(1.4, "panic: EIO")], ..Case::default() }.gives("crash");
     Case { script, deaths: &[(1.5, 135)], ..Case::default() }.gives("");
     Case { script: "corrupt:n1 heal:n1", deaths, ..Case::default() }.gives("");
+}
+
+#[test]
+fn a_report_with_a_banner_is_named_by_its_cause_however_slowly_it_is_written() {
+    for delay in [0.0, 2.0] {
+        let lines = &[
+            (1.0, "=== REPORT ==="),
+            (1.0, "7:M # --------"),
+            (1.0, "7:M # Something has failed"),
+            (1.0, "7:M # Halt: no space"),
+            (1.0 + delay, "db(serve+0x4b0) [0x55]"),
+        ];
+        let crashes = Case { lines, ..Case::default() }.search();
+        let summaries = Vec::from_iter(crashes.found.iter().map(Crash::summary));
+        assert_eq!(summaries, ["n1 logged a crash: 7:M # Halt: no space (in serve)"]);
+    }
 }
 
 #[test]
