@@ -498,19 +498,26 @@ fn served(history: &History, node: &str, during: Span) -> bool {
 
 /// Tells a memory error from other crashes, by the exit status or the message.
 fn symptom(status: Option<ExitStatus>, message: Option<&str>) -> Symptom {
-    let is_reported =
-        message.is_some_and(|report| MEMORY_ERRORS.iter().any(|text| report.contains(text)));
-    if is_reported || status == Some(SEGMENTATION_FAULT) {
+    if message.is_some_and(names_memory_error) || status == Some(SEGMENTATION_FAULT) {
         Symptom::MemoryError
     } else {
         Symptom::Abort
     }
 }
 
+fn names_memory_error(text: &str) -> bool {
+    MEMORY_ERRORS.iter().any(|words| text.contains(words))
+}
+
 fn logged(log: &CollectedLog, CrashReport { pattern, lines, cause, .. }: CrashReport) -> Crash {
+    // The message decides whether a failing disk excuses the crash, so it must not pass over a memory error.
+    let message = match lines.iter().find(|line| names_memory_error(&line.text)) {
+        Some(line) if message::is_banner(&lines[0].text) => line.text.trim().into(),
+        _ => message::of_report(&lines[cause.unwrap_or(0)..]),
+    };
     Crash {
         time_ns: lines[0].time_ns,
-        message: Some(message::of_report(&lines[cause.unwrap_or(0)..])),
+        message: Some(message),
         frames: frames::top(&lines),
         file: Some(log.file.clone()),
         pattern: Some(pattern),

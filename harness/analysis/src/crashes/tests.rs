@@ -115,6 +115,8 @@ fn a_failing_disk_does_not_excuse_a_null_pointer_but_damaged_data_does() {
     Case { script, deaths, lines: &[(1.4, "panic: EIO")], ..Case::default() }.gives("crash");
     Case { script, deaths: &[(1.5, 135)], ..Case::default() }.gives("");
     Case { script: "corrupt:n1 heal:n1", deaths, ..Case::default() }.gives("");
+    let lines = &[(1.0, "=== REPORT ==="), (1.0, "7:M *** SIGSEGV ***"), (1.0, "Halt: giving up")];
+    Case { script, lines, ..Case::default() }.gives("crash");
 }
 
 #[test]
