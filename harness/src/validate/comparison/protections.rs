@@ -206,9 +206,14 @@ fn demands(promised: &Guarantees, own: &Guarantees) -> Vec<String> {
     ];
     let mut demands = Vec::new();
     for (name, is_promised, is_own) in settings {
-        if is_promised && !is_own {
+        let has_own_exceptions =
+            own.except.contains_key(name) && !promised.except.contains_key(name);
+        if is_promised && (!is_own || has_own_exceptions) {
             demands.push(format!("{name}=true"));
         }
+    }
+    if promised.tolerates_crashes != own.tolerates_crashes {
+        demands.push(format!("tolerates_crashes={}", promised.tolerates_crashes));
     }
     if promised.regular_reads && !own.linearizable_reads {
         demands.push("linearizable_reads=regular".into());
@@ -217,4 +222,26 @@ fn demands(promised: &Guarantees, own: &Guarantees) -> Vec<String> {
         demands.push(format!("consistency={}", promised.level().as_str()));
     }
     demands
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_design_is_held_to_a_promise_that_it_makes_only_under_some_faults() {
+        let promised = Guarantees::default();
+        for (name, value) in
+            [("durability", "except power-loss"), ("tolerates_crashes", "minority")]
+        {
+            let mut own = promised.clone();
+            own.set(name, value).unwrap();
+            assert!(demands(&own, &own).is_empty());
+            for demand in demands(&promised, &own) {
+                let (name, value) = demand.split_once('=').unwrap();
+                own.set(name, value).unwrap();
+            }
+            assert_eq!(own, promised);
+        }
+    }
 }
