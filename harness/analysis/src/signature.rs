@@ -159,10 +159,12 @@ fn normalize(line: &str, nodes: &[&str]) -> String {
     let mut after_number = true;
     while let Some(start) = rest.find(char::is_alphanumeric) {
         let (gap, tail) = rest.split_at(start);
-        let word = tail.split(|c: char| !c.is_alphanumeric()).next().unwrap_or_default();
+        let word = first_word(tail);
         rest = &tail[word.len()..];
         let is_code = word.len() <= 3 && BEFORE_CODE.contains(&&*previous.to_lowercase());
-        let is_number = !is_code && is_variable(word);
+        // A letter among the numbers of the prefix is a role or a level, as in `41:M 04 Jan`.
+        let is_in_prefix = text.is_empty() && word.len() == 1 && is_variable(first_word(rest));
+        let is_number = !is_code && (is_variable(word) || is_in_prefix);
         // A run of numbers, such as a time or an address, becomes one `N`. At the start of the line
         // it is the log's own prefix, and is dropped.
         if !(is_number && after_number) {
@@ -177,6 +179,10 @@ fn normalize(line: &str, nodes: &[&str]) -> String {
     }
     let words: Vec<_> = text.split_whitespace().collect();
     (words.join(" ") + rest.trim_end()).chars().take(MESSAGE_MAX).collect()
+}
+
+fn first_word(text: &str) -> &str {
+    text.split(|c: char| !c.is_alphanumeric()).find(|word| !word.is_empty()).unwrap_or_default()
 }
 
 /// Returns whether a word is a number with or without a unit, a hexadecimal id, or part of a date.
@@ -218,6 +224,11 @@ mod tests {
                 "Mon Jan  5 10:00:01 fatal: db-east lost worker3 at 10.0.0.1:7000 after 1.5s",
                 "Tue Feb 17 09:12:44 fatal: db-west lost worker14 at 10.0.0.22:80 after 20ms",
                 "fatal: N lost workerN at N after N",
+            ),
+            (
+                "41:M 04 Jan 2027 01:14:54.783 # A file is bad",
+                "1660:S 17 Feb 2027 09:12:44.001 # A file is bad",
+                "A file is bad",
             ),
         ] {
             assert_eq!([message(first), message(second)], [expected; 2]);

@@ -243,7 +243,7 @@ impl Manifest {
             )?,
             config: simplest.map_or(&self.original, |record| &record.trial.config),
             estimate: simplest.map_or(self.original.time, |record| record.trial.estimate),
-            is_recurring: reduction.repeats.hits > 0,
+            repeats: reduction.repeats,
             records,
         })
     }

@@ -26,10 +26,10 @@ pub(crate) struct Remedy<'a> {
     pub(crate) signature: &'a Signature,
     pub(crate) recurrence: Recurrence,
     pub(crate) protection: Protection,
-    /// The simplest configuration that shows the finding, its duration, and whether it has shown it again.
+    /// The simplest configuration that shows the finding, its duration, and how often it has shown it again.
     pub(crate) config: &'a TrialConfig,
     pub(crate) estimate: Duration,
-    pub(crate) is_recurring: bool,
+    pub(crate) repeats: HitRate,
     pub(crate) records: &'a [Record],
 }
 
@@ -50,7 +50,7 @@ pub(crate) fn protection_against(
 impl<'a> Remedy<'a> {
     /// Returns the next trial, unless the finding has not recurred or all trials have been begun.
     pub(crate) fn next(&self) -> Option<Trial> {
-        if !self.is_recurring {
+        if self.repeats.hits == 0 {
             return None;
         }
         let begun = |trial: &Trial| self.records_of(trial).count();
@@ -88,6 +88,7 @@ impl<'a> Remedy<'a> {
             settings: self.protection.on.clone(),
             note: self.protection.note.clone(),
             recurrences,
+            recurrences_without: Some(self.repeats),
             other_anomalies,
             price: price(&without, &with),
         }

@@ -31,14 +31,20 @@ pub(super) struct Investigation<'a> {
 }
 
 impl<'a> Investigation<'a> {
-    /// Returns the remedy of its finding, if the description names one.
+    /// Returns the remedy of its finding, if the description names one. Once that has been tried, it stays with the
+    /// configuration that was the simplest then, so that a longer reduction does not discard those trials.
     pub(super) fn remedy(
         &self,
         finding: &FindingGroup<'a>,
         records: &'a [Record],
         store: &Store,
     ) -> Option<Remedy<'a>> {
-        let Trial { config, estimate, .. } = &self.simplest.trial;
+        let purpose = Purpose::Remedy { finding: finding.key() };
+        let first_try = records.iter().position(|record| record.trial.purpose == purpose);
+        let earlier = first_try.map(|position| investigate(finding, &records[..position], store));
+        let Self { simplest, reduction, .. } = earlier.as_ref().unwrap_or(self);
+        let simplest: &'a Record = simplest;
+        let Trial { config, estimate, .. } = &simplest.trial;
         let mut options = store.options.clone();
         options.extend(config.settings.clone());
         let signature = &finding.main.signature;
@@ -51,7 +57,7 @@ impl<'a> Investigation<'a> {
             protection: protection_against(signature, &faults, &store.protections, &options)?,
             config,
             estimate: *estimate,
-            is_recurring: self.reduction.repeats.hits > 0,
+            repeats: reduction.repeats,
             records,
         })
     }

@@ -1149,6 +1149,14 @@ fn an_entry_and_its_reduction_begin_with_the_faults_that_all_sightings_share() {
     );
     let next = investigate(&findings_of(records)[0], records, &TOY_STORE).next.unwrap();
     assert!(next.config.faults.scenario.unwrap().faults().all(is_shared));
+
+    // The other faults of a sighting are suspected until a reduction trial shows it without them.
+    let again = Record { number: 2, ..records[0].clone() };
+    let mut reduction = Record { number: 3, ..records[1].clone() };
+    reduction.trial.purpose = Purpose::Reduction { finding: findings_of(records)[0].key() };
+    let records = &[records[0].clone(), again, reduction];
+    assert!(findings_of(&records[..2])[0].possible_columns().len() > 1);
+    assert_eq!(findings_of(records)[0].possible_columns(), [cause.column()].into());
 }
 
 #[test]
@@ -1383,8 +1391,7 @@ fn a_fault_that_cannot_work_is_not_planned_again() {
     });
 }
 
-#[test]
-fn a_remedy_is_tried_once_its_finding_recurs_and_its_trials_count_for_nothing_else() {
+fn store_with_a_remedy() -> Store {
     let protection = deposed_core::plan::Protection {
         name: "sync".into(),
         prevents: vec!["durability".into()],
@@ -1392,7 +1399,12 @@ fn a_remedy_is_tried_once_its_finding_recurs_and_its_trials_count_for_nothing_el
         off: [("sync".into(), "never".into())].into(),
         ..Default::default()
     };
-    let store = &Store { protections: vec![protection], ..TOY_STORE.clone() };
+    Store { protections: vec![protection], ..TOY_STORE.clone() }
+}
+
+#[test]
+fn a_remedy_is_tried_once_its_finding_recurs_and_its_trials_count_for_nothing_else() {
+    let store = &store_with_a_remedy();
     for_each_seed(|seed| {
         let records = simulate_with(seed, store, &Coverage::default(), |trial, outcome| {
             let syncs = trial.config.settings.contains_key("sync");
@@ -1425,6 +1437,34 @@ fn a_remedy_is_tried_once_its_finding_recurs_and_its_trials_count_for_nothing_el
         let has_remedy = |record: &&Record| record.trial.config.settings.contains_key("sync");
         assert!(records.iter().filter(has_remedy).all(|record| record.verdict().is_none()));
     });
+}
+
+#[test]
+fn a_reduction_that_goes_on_keeps_the_trials_of_its_remedy() {
+    let store = &store_with_a_remedy();
+    let mut records = simulate_with(0, store, &Coverage::default(), |trial, outcome| {
+        if !trial.config.settings.contains_key("sync") {
+            violate(outcome, "lost-acked-write", |injection| injection.fault == "kill");
+        }
+    });
+    let tried = |records: &[Record]| {
+        let finding = &group(records, store)[0];
+        let known = investigate(finding, records, store);
+        let remedy = known.remedy(finding, records, store).unwrap();
+        (known.simplest.trial.config.clone(), remedy.config.clone(), remedy.next())
+    };
+    // The remedy is begun as soon as the finding has recurred, as if the time were running out.
+    let mut ends = 1..records.len();
+    let (end, trial) = ends
+        .find_map(|end| {
+            let is_found = !group(&records[..end], store).is_empty();
+            Some((end, is_found.then(|| tried(&records[..end]).2)??))
+        })
+        .unwrap();
+    let (early, ..) = tried(&records[..end]);
+    records.insert(end, Record { number: records.len() + 1, trial, outcome: None });
+    let (simplest, with_remedy, _) = tried(&records);
+    assert!(simplest != early && with_remedy == early);
 }
 
 #[test]

@@ -134,7 +134,7 @@ pub enum Doubt {
     Operator,
     /// A clock had been wrong by more than the failure outlasted the recovery time.
     WrongClock,
-    /// A fault may still be active, a client could not start, or records of the run are missing.
+    /// A fault may still be active, a client could not connect, or records of the run are missing.
     Harness,
     /// The failure lasted less than the recovery time.
     Brief,

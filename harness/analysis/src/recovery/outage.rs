@@ -6,8 +6,9 @@
 use deposed_core::scenario::{
     Attempt, Duty, ExperimentRecord, ReadBackOccasion, ReadBackRecord, Shortfall, last_checkpoint,
 };
+use deposed_history::Outcome;
 
-use crate::Run;
+use crate::{Run, SECOND};
 
 impl Run<'_> {
     /// Returns whether the store was down at the first checkpoint after a time, in nanoseconds since the start of the run.
@@ -47,7 +48,14 @@ impl Run<'_> {
             let duty = Duty::Run { node };
             attempt.shortfalls.iter().any(|shortfall| shortfall.duty == duty)
         };
-        !attempt.shortfalls.is_empty() && replicas.all(is_down)
+        !attempt.shortfalls.is_empty() && replicas.all(is_down) && !self.served_at(attempt.ended_ns)
+    }
+
+    /// A node that waits for its dead peers never becomes ready, but may serve all the same.
+    fn served_at(&self, time_ns: u64) -> bool {
+        let last_second = time_ns.saturating_sub(SECOND)..=time_ns;
+        let mut served = self.history.calls().iter().filter(|call| call.outcome() == Outcome::Ok);
+        served.any(|call| last_second.contains(&self.history.op(call.last_event()).time()))
     }
 }
 

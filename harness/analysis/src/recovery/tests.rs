@@ -158,6 +158,14 @@ fn a_store_is_down_if_no_replica_runs_or_none_answers_the_final_reads() {
         let doubts = Assessment::new(run).unjudged();
         assert_eq!(doubts.iter().any(|doubt| doubt.reason.contains("[recover]")), has_ended_down);
     }
+
+    let history = &edited("kill:n1 ok-write:n2", Header::default(), |ops| {
+        let last = ops.last().unwrap();
+        ops.push(Op { index: last.index + 1, time: last.time + 1, ..all()[0].to_op() });
+    });
+    let (plan, record) = (&three_nodes(), &record(0.5));
+    let serving = Run { plan, record, history, crashes: &NO_CRASHES, checks: &[] };
+    assert!(!serving.was_down_after(0) && !serving.has_ended_down());
 }
 
 /// Returns a history whose final reads fail with an error, and perhaps again after a restart.

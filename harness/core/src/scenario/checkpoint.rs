@@ -111,7 +111,7 @@ impl Duty {
 impl fmt::Display for Duty {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Run { node } => write!(f, "{node} was down"),
+            Self::Run { node } => write!(f, "{node} was down or had not rejoined"),
             Self::Ready { node } => write!(f, "{node} was not ready"),
             Self::ReadBack { node: None, keys } => write!(f, "no node could read {}", name(keys)),
             Self::ReadBack { node: Some(node), keys } => {

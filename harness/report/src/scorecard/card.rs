@@ -145,8 +145,11 @@ pub struct RemedyResult {
     pub settings: BTreeMap<String, String>,
     /// The description's remark on it.
     pub note: Option<String>,
-    /// The repetitions of the finding's command with those options. It has no runs if it was not tried.
+    /// The repetitions of a trial that shows the finding, with those options. It has no runs if it was not tried.
     pub recurrences: HitRate,
+    /// The repetitions of that trial without them. Records of 0.2.0 have only the rate of the finding.
+    #[serde(default)]
+    pub recurrences_without: Option<HitRate>,
     /// The other violations in those runs.
     pub other_anomalies: BTreeSet<String>,
     /// The figures without faults, as [`deposed_analysis::comparison::price`] compares them.

@@ -16,7 +16,8 @@ impl ScorecardFinding {
 impl RemedyResult {
     /// Says whether the protection has helped against a finding of this `rate`, and what it costs.
     pub fn sentences(&self, rate: HitRate) -> String {
-        let Self { protection, settings, note, recurrences, other_anomalies, price } = self;
+        let Self { protection, settings, note, recurrences, other_anomalies, price, .. } = self;
+        let rate = self.recurrences_without.unwrap_or(rate);
         let name = format!("{protection} ({})", text::settings(settings));
         if recurrences.runs == 0 {
             return format!(

@@ -333,13 +333,18 @@ impl<'a> Checker<'a> {
 
     /// Returns the nodes that the latest attempt did not find down, so that nobody waits for the others again.
     fn nodes_up(&self) -> Vec<String> {
-        let mut nodes = self.executor.run.cx.node_names();
-        for shortfall in self.latest.iter().flat_map(|(attempt, _)| &attempt.shortfalls) {
+        let all = self.executor.run.cx.node_names();
+        let Some((attempt, ended)) = &self.latest else { return all };
+        let mut nodes = all.clone();
+        for shortfall in &attempt.shortfalls {
             if let Duty::Run { node } | Duty::Ready { node } = &shortfall.duty {
                 nodes.retain(|other| other != node);
             }
         }
-        nodes
+        // A node that waits for its dead peers never becomes ready, but may serve all the same.
+        let lately = (*ended - STILL_CURRENT).into_std();
+        let serves = self.events.activity().has_served_write_since(lately);
+        if nodes.is_empty() && serves { all } else { nodes }
     }
 
     /// Examines the store, but only until it needs its operator.

@@ -63,7 +63,7 @@ impl Stall {
                 ", but it followed a fault whose effect may outlast its healing"
             }
             Some(Doubt::BusyMachine) => ", but a busy machine may have slowed the store down",
-            Some(_) => ", but a client could not start, or records of the run are missing",
+            Some(_) => ", but clients could not connect, or records of the run are missing",
         };
         format!("{} (from {} s on){doubt}", self.summary, self.from_ns / SECOND)
     }
