@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use deposed_analysis::validation::{CheckedTrial, Column, Judgement, Scope};
 use deposed_analysis::{
-    Conditions, FindingRecord, FindingSummary, Gap, RunSummary, Severity, percentile,
+    Conditions, FindingRecord, FindingSummary, Gap, GuaranteeStatus, RunSummary, Severity,
+    percentile,
 };
 use deposed_checkers::{AnomalyKind, Verdict};
 use deposed_core::scenario::Scenario;
@@ -209,10 +210,14 @@ impl Scoring<'_> {
 
     fn waived_anomalies(&self) -> BTreeMap<String, BTreeMap<String, u64>> {
         let mut by_waiver = BTreeMap::<_, BTreeMap<_, _>>::new();
-        for finding in self.runs().flat_map(|run| &run.findings) {
-            if let Some(waiver) = &finding.waiver {
-                let counts = by_waiver.entry(waiver.clone()).or_default();
-                *counts.entry(finding.signature.anomaly.clone()).or_default() += finding.count;
+        for record in self.records.iter().filter(|record| record.verdict().is_some()) {
+            for finding in record.checked_run().iter().flat_map(|run| &run.findings) {
+                if let Some(waiver) = &finding.waiver
+                    && !is_waived_by_workload(self.store, record, finding)
+                {
+                    let counts = by_waiver.entry(waiver.clone()).or_default();
+                    *counts.entry(finding.signature.anomaly.clone()).or_default() += finding.count;
+                }
             }
         }
         by_waiver
@@ -490,6 +495,18 @@ fn lost_writes(outcome: &RunSummary) -> Option<u64> {
     outcome.lost_writes.or(seen)
 }
 
+/// Returns whether an anomaly was waived although the store promises its guarantee. A workload does that if the
+/// guarantee cannot apply to it: a service that ignores tokens says nothing about the store's fencing.
+fn is_waived_by_workload(store: &Store, record: &Record, found: &FindingRecord) -> bool {
+    let mut rows = record.checked_run().into_iter().flat_map(|run| &run.guarantees);
+    let Some(row) = rows.find(|row| Some(row.guarantee.name()) == found.waiver) else {
+        return false;
+    };
+    matches!(row.status, GuaranteeStatus::Waived { from_ms: None, .. })
+        && !store.waived.contains(&row.guarantee)
+        && !store.has_alternatives(&record.trial.config.settings)
+}
+
 /// Returns the scope of a table with some columns.
 pub(super) fn scope(store: &Store, columns: BTreeSet<Column>, coverage: &Coverage) -> Scope {
     let site = Site::taking_writes(&store.clusters[0]).name();
@@ -531,7 +548,8 @@ fn result<'a>(
     Some(CheckedTrial {
         number: record.number,
         verdict,
-        has_alternatives: store.has_alternatives(&record.trial.config.settings),
+        promises_less: store.has_alternatives(&record.trial.config.settings)
+            || run.findings.iter().any(|found| is_waived_by_workload(store, record, found)),
         was_alone: record.trial.is_alone,
         replay_of: record.replay_of(),
         rounds: record.replay_of().map_or(1, |_| record.rounds_played()),

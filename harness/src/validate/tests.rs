@@ -1391,6 +1391,29 @@ fn a_fault_that_cannot_work_is_not_planned_again() {
     });
 }
 
+#[test]
+fn what_only_a_workload_waives_is_not_said_to_be_waived_by_the_store() {
+    let mut record = Record { number: 1, ..any_walk() };
+    record.trial.config.settings.clear();
+    let outcome = record.outcome.as_mut().unwrap();
+    violate(outcome, "stale-read", |_| true);
+    outcome.end = End::Checked { verdict: Verdict::Valid };
+    let GuaranteeResult { guarantee, status } = &mut outcome.run.guarantees[0];
+    *status = GuaranteeStatus::Waived {
+        anomalies: vec!["stale-read".into()],
+        from_ms: None,
+        is_undecided: false,
+        challenges: Default::default(),
+    };
+    let found = &mut outcome.run.findings[0];
+    (found.severity, found.waiver) = (Severity::Waived, Some(guarantee.name()));
+
+    let card = scorecard(&[record]);
+    let mut entries = card.judgement.guarantees.entries();
+    assert!(!entries.any(|(.., entry)| matches!(entry, EntryResult::Waived { anomalies: 1.. })));
+    assert!(card.waived_anomalies.is_empty());
+}
+
 fn store_with_a_remedy() -> Store {
     let protection = deposed_core::plan::Protection {
         name: "sync".into(),

@@ -105,8 +105,8 @@ pub struct CheckedTrial<'a> {
     pub verdict: Verdict,
     /// Whether it ran a replicated store on one node. That can break a guarantee, but shows none to hold.
     pub is_unreplicated: bool,
-    /// Whether it gave some option one of its alternatives. The store may then promise less than it does to the user.
-    pub has_alternatives: bool,
+    /// Whether its settings or its workload may waive what the store promises as the user has set it up.
+    pub promises_less: bool,
     /// Whether no other trial ran beside it.
     pub was_alone: bool,
     /// The number of the trial that it plays again, if it is a replay.
@@ -333,8 +333,8 @@ impl CheckedTrial<'_> {
             let column = column_of(&self.columns_of(is_cause));
             // What a clock beyond its bounds brings about says nothing about clocks within them.
             let is_beyond_bounds = is_probe && column == Column::NoFaults;
-            let is_by_alternative = self.has_alternatives && !scope.waives(*guarantee, column);
-            if !(anomalies.is_empty() || is_beyond_bounds || is_by_alternative) {
+            let is_own_waiver = self.promises_less && !scope.waives(*guarantee, column);
+            if !(anomalies.is_empty() || is_beyond_bounds || is_own_waiver) {
                 let count: u64 = own.iter().map(|(found, _)| found.count).sum();
                 table.record(*guarantee, column, EntryResult::Waived { anomalies: count.max(1) });
             }

@@ -29,7 +29,7 @@ enum News {
 struct Trial {
     verdict: Verdict,
     is_unreplicated: bool,
-    has_alternatives: bool,
+    promises_less: bool,
     replay_of: Option<usize>,
     run: crate::RunSummary,
 }
@@ -100,7 +100,7 @@ fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
         injections: families.iter().enumerate().map(inject).collect(),
         ..Default::default()
     };
-    Trial { verdict, is_unreplicated: false, has_alternatives: false, replay_of: None, run }
+    Trial { verdict, is_unreplicated: false, promises_less: false, replay_of: None, run }
 }
 
 fn judge(trials: &[Trial]) -> Judgement {
@@ -111,7 +111,7 @@ fn judge(trials: &[Trial]) -> Judgement {
         number,
         verdict: trial.verdict,
         is_unreplicated: trial.is_unreplicated,
-        has_alternatives: trial.has_alternatives,
+        promises_less: trial.promises_less,
         was_alone: trial.replay_of.is_some(),
         replay_of: trial.replay_of,
         rounds: 3,
@@ -179,7 +179,7 @@ fn a_probe_leaves_no_entry_open() {
         number: 1,
         verdict,
         is_unreplicated: false,
-        has_alternatives: false,
+        promises_less: false,
         was_alone: false,
         replay_of: None,
         rounds: 1,
@@ -644,7 +644,7 @@ fn two_stalls_of_one_experiment_were_not_seen_once() {
 #[test]
 fn weaker_settings_do_not_waive_what_the_users_own_promise() {
     let weaker =
-        Trial { has_alternatives: true, ..trial(Durability, News::WaivedAndBroken, &[Crash]) };
+        Trial { promises_less: true, ..trial(Durability, News::WaivedAndBroken, &[Crash]) };
     assert_eq!(
         label(&judge(std::slice::from_ref(&weaker)), Durability, "crashes"),
         "not challenged"
