@@ -389,7 +389,8 @@ impl Scoring<'_> {
         let mut omissions = Vec::new();
         let mut omit =
             |what: &str, why: &str| omissions.push(Omission { what: what.into(), why: why.into() });
-        let unseen = "the store showed none; writes through mmap or io_uring are invisible";
+        let unseen = "the store showed none; writes through mmap or io_uring are invisible, \
+                      and those to files under `logs` do not count";
         if self.shows_no_crash_points() {
             omit("crash points", unseen);
         } else if self.scope().writes_unseen {
