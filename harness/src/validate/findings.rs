@@ -253,19 +253,12 @@ impl<'a> FindingGroup<'a> {
         columns_of(&self.causes)
     }
 
-    /// Those, and the families of the faults around its later occurrences. Once a reduction trial has shown it under
-    /// a single family, that accounts for the occurrences that had the family.
+    /// Those, and the families of the faults around its later occurrences.
     pub(super) fn possible_columns(&self) -> BTreeSet<Column> {
-        let mut columns = self.columns();
-        let sufficient = (self.reduced.is_some() && columns.len() == 1).then(|| columns.clone());
-        for (record, violation) in self.later_occurrences() {
-            let Some(played) = record.played() else { continue };
-            let nearby = columns_of(&played.suspects(violation));
-            if sufficient.as_ref().is_none_or(|family| !family.is_subset(&nearby)) {
-                columns.extend(nearby);
-            }
-        }
-        columns
+        let later = self
+            .later_occurrences()
+            .filter_map(|(record, violation)| Some(record.played()?.suspects(violation)));
+        later.flatten().map(Injected::column).chain(self.columns()).collect()
     }
 
     pub(crate) fn key(&self) -> FindingKey {

@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use deposed_analysis::validation::{CheckedTrial, Column, Judgement, Scope};
 use deposed_analysis::{
-    Conditions, FindingRecord, FindingSummary, Gap, GuaranteeStatus, RunSummary, Severity,
-    percentile,
+    Conditions, FindingRecord, FindingSummary, Gap, RunSummary, Severity, percentile,
 };
-use deposed_checkers::{AnomalyKind, Verdict};
+use deposed_checkers::{AnomalyKind, Guarantee, Verdict};
 use deposed_core::scenario::Scenario;
 use deposed_core::{Effect, FaultFamily, FaultSpec, quote};
 use deposed_nemeses::AT_CRASH_POINTS;
@@ -496,16 +495,13 @@ fn lost_writes(outcome: &RunSummary) -> Option<u64> {
     outcome.lost_writes.or(seen)
 }
 
-/// Returns whether an anomaly was waived although the store promises its guarantee. A workload does that if the
-/// guarantee cannot apply to it: a service that ignores tokens says nothing about the store's fencing.
+/// Returns whether an anomaly was waived only because its resource ignores tokens, which says nothing about the
+/// fencing that the store promises.
 fn is_waived_by_workload(store: &Store, record: &Record, found: &FindingRecord) -> bool {
-    let mut rows = record.checked_run().into_iter().flat_map(|run| &run.guarantees);
-    let Some(row) = rows.find(|row| Some(row.guarantee.name()) == found.waiver) else {
-        return false;
-    };
-    matches!(row.status, GuaranteeStatus::Waived { from_ms: None, .. })
-        && !store.waived.contains(&row.guarantee)
-        && !store.has_alternatives(&record.trial.config.settings)
+    let is_in_trial = |name| record.trial.config.workloads.contains(name);
+    found.waiver == Some(Guarantee::Fencing.name())
+        && !store.waived.contains(&Guarantee::Fencing)
+        && store.workloads.iter().any(|own| own.ignores_tokens && is_in_trial(&own.name))
 }
 
 /// Returns the scope of a table with some columns.

@@ -62,6 +62,8 @@ pub(super) struct StoreWorkload {
     pub(super) mixes: bool,
     /// Whether its writes add values, and never replace one.
     pub(super) keeps_values: bool,
+    /// Whether it writes to a resource outside the store that cannot check tokens.
+    pub(super) ignores_tokens: bool,
     needs_fresh_reads: bool,
 }
 
@@ -114,9 +116,12 @@ impl Store {
                 continue;
             }
             longest = longest.max(workload.longest_timer());
+            let guarantees = workload.guarantees(&plan.system.guarantees);
             workloads.push(StoreWorkload {
                 name: name.into(),
-                guarantees: workload.guarantees(&plan.system.guarantees),
+                ignores_tokens: workload.needs_audit_log()
+                    && !guarantees.contains(&Guarantee::Fencing),
+                guarantees,
                 clients_per_node: workload.clients_per_node(),
                 mixes: workload.mixes(),
                 needs_fresh_reads: workload.needs_fresh_reads(),

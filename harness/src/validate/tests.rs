@@ -1149,14 +1149,6 @@ fn an_entry_and_its_reduction_begin_with_the_faults_that_all_sightings_share() {
     );
     let next = investigate(&findings_of(records)[0], records, &TOY_STORE).next.unwrap();
     assert!(next.config.faults.scenario.unwrap().faults().all(is_shared));
-
-    // The other faults of a sighting are suspected until a reduction trial shows it without them.
-    let again = Record { number: 2, ..records[0].clone() };
-    let mut reduction = Record { number: 3, ..records[1].clone() };
-    reduction.trial.purpose = Purpose::Reduction { finding: findings_of(records)[0].key() };
-    let records = &[records[0].clone(), again, reduction];
-    assert!(findings_of(&records[..2])[0].possible_columns().len() > 1);
-    assert_eq!(findings_of(records)[0].possible_columns(), [cause.column()].into());
 }
 
 #[test]
@@ -1392,26 +1384,36 @@ fn a_fault_that_cannot_work_is_not_planned_again() {
 }
 
 #[test]
-fn what_only_a_workload_waives_is_not_said_to_be_waived_by_the_store() {
-    let mut record = Record { number: 1, ..any_walk() };
-    record.trial.config.settings.clear();
-    let outcome = record.outcome.as_mut().unwrap();
-    violate(outcome, "stale-read", |_| true);
-    outcome.end = End::Checked { verdict: Verdict::Valid };
-    let GuaranteeResult { guarantee, status } = &mut outcome.run.guarantees[0];
-    *status = GuaranteeStatus::Waived {
-        anomalies: vec!["stale-read".into()],
-        from_ms: None,
-        is_undecided: false,
-        challenges: Default::default(),
-    };
-    let found = &mut outcome.run.findings[0];
-    (found.severity, found.waiver) = (Severity::Waived, Some(guarantee.name()));
+fn a_resource_that_ignores_tokens_does_not_waive_the_fencing_of_the_store() {
+    let store = &store_of("standby");
+    let manifest = &Manifest::new(test_of("standby").plan, MINUTE);
+    for (workload, is_waived) in [("external-calls", false), ("fenced-register", true)] {
+        let mut record = Record { number: 1, ..any_walk() };
+        record.trial.config.settings.clear();
+        record.trial.config.workloads = vec![workload.into()];
+        let outcome = record.outcome.as_mut().unwrap();
+        violate(outcome, "stale-token-accepted", |_| true);
+        outcome.end = End::Checked { verdict: Verdict::Valid };
+        outcome.run.guarantees[0].status = GuaranteeStatus::Waived {
+            anomalies: vec!["stale-token-accepted".into()],
+            from_ms: None,
+            is_undecided: false,
+            challenges: Default::default(),
+        };
+        let found = &mut outcome.run.findings[0];
+        (found.severity, found.waiver) = (Severity::Waived, Some("fencing".into()));
 
-    let card = scorecard(&[record]);
-    let mut entries = card.judgement.guarantees.entries();
-    assert!(!entries.any(|(.., entry)| matches!(entry, EntryResult::Waived { anomalies: 1.. })));
-    assert!(card.waived_anomalies.is_empty());
+        let (records, path) = (&[record], "".as_ref());
+        let card = Scoring { store, manifest, records, path, run_flags: &[], controls: None }
+            .scorecard(MINUTE, None);
+        let is_broken =
+            |entry: &EntryResult| matches!(entry, EntryResult::Waived { anomalies: 1.. });
+        assert_eq!(
+            card.judgement.guarantees.entries().any(|(.., entry)| is_broken(entry)),
+            is_waived
+        );
+        assert_eq!(card.waived_anomalies.contains_key("fencing"), is_waived);
+    }
 }
 
 fn store_with_a_remedy() -> Store {

@@ -79,7 +79,7 @@ impl LabRun {
             number: 1,
             verdict: self.verdict,
             is_unreplicated: false,
-            has_alternatives: false,
+            promises_less: false,
             was_alone: true,
             replay_of: None,
             rounds: 1,

@@ -282,7 +282,7 @@ fn one_run_one_story() {
             let finding_ids =
                 summary.findings.iter().map(|finding| finding.signature.id()).collect();
             let trial = CheckedTrial {
-                has_alternatives: false,
+                promises_less: false,
                 number: 1,
                 verdict: results.verdict,
                 is_unreplicated: false,

@@ -51,11 +51,14 @@ impl Run<'_> {
         !attempt.shortfalls.is_empty() && replicas.all(is_down) && !self.served_at(attempt.ended_ns)
     }
 
-    /// A node that waits for its dead peers never becomes ready, but may serve all the same.
+    /// Returns whether the store has served in the second before a time, and no process has died since. A node that
+    /// waits for its dead peers never becomes ready, but may serve all the same.
     fn served_at(&self, time_ns: u64) -> bool {
-        let last_second = time_ns.saturating_sub(SECOND)..=time_ns;
+        let deaths = self.record.deaths.iter().filter(|death| death.at.from_ns <= time_ns as i64);
+        let last_death_ns = deaths.map(|death| death.at.to_ns.max(0) as u64).max().unwrap_or(0);
+        let lately = time_ns.saturating_sub(SECOND).max(last_death_ns)..=time_ns;
         let mut served = self.history.calls().iter().filter(|call| call.outcome() == Outcome::Ok);
-        served.any(|call| last_second.contains(&self.history.op(call.last_event()).time()))
+        served.any(|call| lately.contains(&self.history.op(call.invocation()).time()))
     }
 }
 

@@ -159,13 +159,25 @@ fn a_store_is_down_if_no_replica_runs_or_none_answers_the_final_reads() {
         assert_eq!(doubts.iter().any(|doubt| doubt.reason.contains("[recover]")), has_ended_down);
     }
 
-    let history = &edited("kill:n1 ok-write:n2", Header::default(), |ops| {
-        let last = ops.last().unwrap();
-        ops.push(Op { index: last.index + 1, time: last.time + 1, ..all()[0].to_op() });
+    // A write a moment before the attempt shows service, unless a process has died after it.
+    let history = &edited("ok-write:n2", Header::default(), |ops| {
+        ops[1].time = 1;
+        ops.push(Op { index: 2, time: 9, ..all()[0].to_op() });
     });
-    let (plan, record) = (&three_nodes(), &record(0.5));
-    let serving = Run { plan, record, history, crashes: &NO_CRASHES, checks: &[] };
-    assert!(!serving.was_down_after(0) && !serving.has_ended_down());
+    let death = deposed_core::Death {
+        node: "n2".into(),
+        service: "store".into(),
+        status: None,
+        at: deposed_core::Span { from_ns: 2, to_ns: 3 },
+        seen_ns: 3,
+        dependent: false,
+        lacked_memory: false,
+    };
+    for (deaths, is_down) in [(vec![], false), (vec![death], true)] {
+        let (plan, record) = (&three_nodes(), &RunRecord { deaths, ..record(0.5) });
+        let run = Run { plan, record, history, crashes: &NO_CRASHES, checks: &[] };
+        assert_eq!((run.was_down_after(0), run.has_ended_down()), (is_down, is_down));
+    }
 }
 
 /// Returns a history whose final reads fail with an error, and perhaps again after a restart.

@@ -17,7 +17,7 @@ impl RemedyResult {
     /// Says whether the protection has helped against a finding of this `rate`, and what it costs.
     pub fn sentences(&self, rate: HitRate) -> String {
         let Self { protection, settings, note, recurrences, other_anomalies, price, .. } = self;
-        let rate = self.recurrences_without.unwrap_or(rate);
+        let without = self.recurrences_without.unwrap_or(rate);
         let name = format!("{protection} ({})", text::settings(settings));
         if recurrences.runs == 0 {
             return format!(
@@ -25,7 +25,10 @@ impl RemedyResult {
             );
         }
         let mut sentences =
-            vec![format!("With {name} it recurred in {recurrences}, and without it in {rate}.")];
+            vec![format!("With {name} it recurred in {recurrences}, and without it in {without}.")];
+        if without != rate {
+            sentences.push("Those runs were made before its reduction had ended.".into());
+        }
         if !other_anomalies.is_empty() {
             sentences.push(format!("The runs with it showed {}.", list(other_anomalies)));
         }

@@ -333,18 +333,21 @@ impl<'a> Checker<'a> {
 
     /// Returns the nodes that the latest attempt did not find down, so that nobody waits for the others again.
     fn nodes_up(&self) -> Vec<String> {
-        let all = self.executor.run.cx.node_names();
-        let Some((attempt, ended)) = &self.latest else { return all };
-        let mut nodes = all.clone();
+        let run = &self.executor.run;
+        let mut nodes = run.cx.node_names();
+        let Some((attempt, ended)) = &self.latest else { return nodes };
         for shortfall in &attempt.shortfalls {
             if let Duty::Run { node } | Duty::Ready { node } = &shortfall.duty {
                 nodes.retain(|other| other != node);
             }
         }
-        // A node that waits for its dead peers never becomes ready, but may serve all the same.
+        // A node that waits for its dead peers is given up, but may serve all the same.
         let lately = (*ended - STILL_CURRENT).into_std();
-        let serves = self.events.activity().has_served_write_since(lately);
-        if nodes.is_empty() && serves { all } else { nodes }
+        if nodes.is_empty() && self.events.activity().has_served_write_since(lately) {
+            nodes = run.cx.node_names();
+            nodes.retain(|node| run.locks.is_given_up(node));
+        }
+        nodes
     }
 
     /// Examines the store, but only until it needs its operator.
