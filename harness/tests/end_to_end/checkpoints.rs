@@ -167,8 +167,9 @@ fn a_procedure_is_not_run_on_a_store_that_serves() {
     let description = "service.joined = { run = 'test ! -e {{ data }}/apart', within = '1s' }
         recover.run = 'rm {{ data }}/apart'";
     let (run, attempts) = kill_once(&sandbox, "touch apart", description, "");
-    run.exits(1).prints(&["1 failed restart"]);
+    run.exits(1).prints(&["1 failed restart", "read-back passed"]);
     assert_eq!(attempts.as_array().unwrap().len(), 1, "{attempts}");
+    assert_eq!(sandbox.json("results.json")["findings"][0]["impact"], "operations");
 }
 
 #[test]
