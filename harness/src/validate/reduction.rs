@@ -43,7 +43,6 @@ impl<'a> Investigation<'a> {
         let first_try = records.iter().position(|record| record.trial.purpose == purpose);
         let earlier = first_try.map(|position| investigate(finding, &records[..position], store));
         let Self { simplest, reduction, .. } = earlier.as_ref().unwrap_or(self);
-        let simplest: &'a Record = simplest;
         let Trial { config, estimate, .. } = &simplest.trial;
         let mut options = store.options.clone();
         options.extend(config.settings.clone());

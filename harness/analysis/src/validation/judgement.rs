@@ -333,8 +333,8 @@ impl CheckedTrial<'_> {
             let column = column_of(&self.columns_of(is_cause));
             // What a clock beyond its bounds brings about says nothing about clocks within them.
             let is_beyond_bounds = is_probe && column == Column::NoFaults;
-            let is_own_waiver = self.promises_less && !scope.waives(*guarantee, column);
-            if !(anomalies.is_empty() || is_beyond_bounds || is_own_waiver) {
+            let is_waived_by_trial = self.promises_less && !scope.waives(*guarantee, column);
+            if !(anomalies.is_empty() || is_beyond_bounds || is_waived_by_trial) {
                 let count: u64 = own.iter().map(|(found, _)| found.count).sum();
                 table.record(*guarantee, column, EntryResult::Waived { anomalies: count.max(1) });
             }

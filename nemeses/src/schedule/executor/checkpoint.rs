@@ -332,6 +332,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Returns the nodes that the latest attempt did not find down, so that nobody waits for the others again.
+    /// If that leaves none although the store serves, returns those whose restart was given up.
     fn nodes_up(&self) -> Vec<String> {
         let run = &self.executor.run;
         let mut nodes = run.cx.node_names();
