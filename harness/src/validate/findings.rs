@@ -253,12 +253,25 @@ impl<'a> FindingGroup<'a> {
         columns_of(&self.causes)
     }
 
-    /// Those, and the families of the faults around its later occurrences.
-    pub(super) fn possible_columns(&self) -> BTreeSet<Column> {
-        let later = self
-            .later_occurrences()
-            .filter_map(|(record, violation)| Some(record.played()?.suspects(violation)));
-        later.flatten().map(Injected::column).chain(self.columns()).collect()
+    /// The families of which nobody knows whether one is enough for its symptom.
+    ///
+    /// A complete reduction shows what it needs, and so explains the later occurrences that had such faults. Any other
+    /// was merged on a guess, and may be a second defect with the same symptom.
+    pub(super) fn possible_columns(&self, is_reduced: bool) -> BTreeSet<Column> {
+        let mut columns = if is_reduced { BTreeSet::new() } else { self.columns() };
+        for (record, violation) in self.later_occurrences() {
+            let is_explained = is_reduced && self.has_cause_among(&causes_in(record, violation));
+            if !is_explained && let Some(played) = record.played() {
+                columns.extend(played.suspects(violation).into_iter().map(Injected::column));
+            }
+        }
+        columns
+    }
+
+    /// Whether some injections are like one that it needs, or it needs none.
+    fn has_cause_among(&self, injections: &[&Injected]) -> bool {
+        self.causes.is_empty()
+            || self.causes.iter().any(|own| injections.iter().any(|other| are_alike(own, other)))
     }
 
     pub(crate) fn key(&self) -> FindingKey {

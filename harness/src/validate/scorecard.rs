@@ -50,13 +50,8 @@ impl Scoring<'_> {
         let trials = Vec::from_iter(trials);
         let mut judgement = Judgement::new(&self.scope(), &trials, interrupted);
         for (group, finding) in groups.iter().zip(&findings) {
-            if !finding.reduced {
-                judgement.guarantees.suspect(
-                    &finding.id(),
-                    &group.possible_columns(),
-                    finding.first_trial,
-                );
-            }
+            let columns = group.possible_columns(finding.reduced);
+            judgement.guarantees.suspect(&finding.id(), &columns, finding.first_trial);
         }
         let mut hosts = Vec::new();
         if !plan.cluster.is_embedded() {

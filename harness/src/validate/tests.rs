@@ -1244,6 +1244,42 @@ fn a_finding_is_seen_under_a_family_of_each_occurrence() {
 }
 
 #[test]
+fn a_reduction_does_not_clear_the_faults_of_a_sighting_that_it_does_not_explain() {
+    let crash = |outcome: &mut Outcome, is_cause: &dyn Fn(&Injected) -> bool| {
+        violate(outcome, "crash", is_cause);
+        for found in &mut outcome.run.findings {
+            found.signature.message = Some("assertion failed".into());
+        }
+    };
+    let mut records = simulate(0, |_, outcome| {
+        crash(outcome, &|injection| injection.family == FaultFamily::Disk);
+    });
+    let under_pauses = |records: &[Record]| {
+        let card = scorecard(records);
+        assert!(matches!(&card.findings[..], [only] if only.reduced), "{:?}", card.findings);
+        let pauses = Column::Family(FaultFamily::Pause).title();
+        card.judgement.guarantees.entry(Guarantee::NoCrash, pauses).unwrap().label()
+    };
+    assert_eq!(under_pauses(&records), "held");
+
+    let ends_a_mix = |run: &RunSummary, own: &Injected| {
+        let mut before = run.applied().filter(|other| other.begin_ms < own.begin_ms);
+        (own.family, own.effect, &own.hit) == (FaultFamily::Pause, Effect::Proven, &None)
+            && before.clone().any(|other| other.family != own.family)
+            && before.all(|other| other.family != FaultFamily::Disk)
+    };
+    let mix = healthy(0).iter().find_map(|record| {
+        let run = record.checked_run()?;
+        Some((record, run.applied().find(|own| ends_a_mix(run, own))?))
+    });
+    let (record, pause) = mix.unwrap();
+    let mut later = Record { number: records.len() + 1, ..record.clone() };
+    crash(later.outcome.as_mut().unwrap(), &|injection| injection == pause);
+    records.push(later);
+    assert_eq!(under_pauses(&records), "in doubt");
+}
+
+#[test]
 fn a_finding_takes_in_only_what_breaks_its_guarantee_or_follows_in_its_workload() {
     let assert_causes = |mut symptoms: [(&str, &str); 2], expected: &[&str]| {
         let walk = any_walk();

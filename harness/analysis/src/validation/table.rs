@@ -169,7 +169,7 @@ impl GuaranteeTable {
     }
 
     /// Withdraws "held" from the guarantees that a finding breaks, in the columns of the faults that
-    /// it may need. Until it is reduced, any one of them may be enough.
+    /// may be enough for it.
     pub fn suspect(&mut self, finding: &str, columns: &BTreeSet<Column>, trial: usize) {
         let has_it = |entry: &EntryResult| matches!(entry, EntryResult::Violated { findings } if findings.contains(finding));
         for row in self.rows.iter_mut().filter(|row| row.entries.iter().any(has_it)) {
