@@ -71,10 +71,12 @@ impl Assessment<'_> {
             }
             for call in calls_within(history, injection) {
                 let Some(node) = history.op(call.invocation()).node() else { continue };
-                // A leader may renew a lease by itself, as etcd's does.
-                let is_renewal = Function::of(history, call) == Some(Function::Renew);
+                // A leader may renew a lease by itself, as etcd's does. And the deletion of a key
+                // that does not exist leaves nothing to replicate.
+                let may_be_local =
+                    matches!(Function::of(history, call), Some(Function::Renew | Function::Delete));
                 let is_committed =
-                    is_write(history, call) && is_progress(history, call) && !is_renewal;
+                    is_write(history, call) && is_progress(history, call) && !may_be_local;
                 let went_through_node =
                     !clients_move || is_served_by_own_node(history, call) == Some(true);
                 // A lost write is explained: its node did acknowledge it alone.
@@ -164,7 +166,7 @@ mod tests {
     #[test]
     fn only_writes_committed_through_an_isolated_node_are_counted() {
         let script = "ok-write:n1 partition:n1 ok-write:n1 ok-write:n1 ok:n1 refuse-write:n1 \
-                      ok-write:n2 heal:n1 ok-write:n1 kill:n2 ok-write:n2 heal:n2";
+                      ok-delete:n1 ok-write:n2 heal:n1 ok-write:n1 kill:n2 ok-write:n2 heal:n2";
         assess(script, |run| assert_eq!(run.writes_while_isolated(), [("n1", 2)].into()));
     }
 }

@@ -8,6 +8,9 @@
 //!   fault in between. The replica that committed the write must have had everything before it; or
 //! - after recovery, every node stays below a position that one had, for the convergence time.
 //!
+//! Positions are not compared across a run of `[recover]`, since a cluster that is founded anew may count from zero.
+//! The workloads still show what it has lost.
+//!
 //! A node that stays below another's position for that time is stuck, even if it once was further.
 //! Two nodes that end with different digests at one position have diverged. So have two that keep giving
 //! such answers during the run, even if a restart repairs that later.
@@ -19,6 +22,7 @@ use deposed_checkers::{
     Analysis, Anomaly, AnomalyKind, Budget, Checker, Guarantee, Guarantees, Undecided, introduction,
 };
 use deposed_core::recovery::STABLE_READS;
+use deposed_core::scenario::Repair;
 use deposed_history::fencing::final_phase;
 use deposed_history::{
     Call, Effect, History, Injection, Outcome, Position, ReplicaState, StateQuery, StateSample,
@@ -44,7 +48,9 @@ impl Checker for Positions<'_> {
         let samples = state_samples(history).unwrap_or_default();
         let nodes = samples.iter().map(|sample| &*sample.state.node).collect();
         let samples = Samples { history, all: &samples, nodes };
-        let regression = samples.stale_answer().or_else(|| samples.all_went_back());
+        let parts = samples.split_at_procedures();
+        let regression =
+            parts.iter().find_map(|part| part.stale_answer().or_else(|| part.all_went_back()));
         let mut anomalies = Vec::from_iter(regression);
         let mut undecided = Vec::new();
         // After a regression, lag is only its consequence.
@@ -52,7 +58,7 @@ impl Checker for Positions<'_> {
             !anomalies.is_empty() && !self.guarantees.exceptions().contains_key("durability");
         let has_end = !history.header().is_prefix;
         for node in samples.nodes.iter().filter(|_| has_end && !is_explained) {
-            match samples.lag(node, self.limit) {
+            match parts.last().and_then(|part| part.lag(node, self.limit)) {
                 Some(Lag::Lasting(anomaly)) => anomalies.push(anomaly),
                 Some(Lag::Brief(doubt)) if self.guarantees.convergence => undecided.push(doubt),
                 _ => {}
@@ -96,6 +102,16 @@ struct Samples<'a> {
 }
 
 impl<'a> Samples<'a> {
+    /// Splits the samples wherever the store's `[recover]` began or ended.
+    fn split_at_procedures(&self) -> Vec<Self> {
+        let procedures = injections(self.history).into_iter().filter(Repair::is_procedure);
+        let bounds = procedures.flat_map(|procedure| [Some(procedure.begin), procedure.applied]);
+        let bounds = Vec::from_iter(bounds.flatten().map(|bound| bound.position));
+        let part_of = |sample: &StateSample| bounds.partition_point(|&at| at < sample.answered);
+        let parts = self.all.chunk_by(|one, next| part_of(one) == part_of(next));
+        parts.map(|all| Self { history: self.history, all, nodes: self.nodes.clone() }).collect()
+    }
+
     /// Returns each sample that set a new record, in order.
     fn records(&self) -> Vec<&'a StateSample> {
         let mut records: Vec<&StateSample> = Vec::new();
@@ -470,6 +486,9 @@ mod tests {
             ("5,5 refuse-write:n1 2,2", "valid"),
             ("5,5 ok-write:n1 kill:n1+heal:n1 2,2", "valid"),
             ("5,5 kill:n1+heal:n1 ok-write:n1 2,2", "position-regression"),
+            ("5,5 recover:n1+heal:n1 ok-write:n1 2,2", "valid"),
+            ("5,5 recover:n1+heal:n1 final: 4,1 4,1 4,1 4,1 4,1 4,1", "stuck-replica"),
+            ("recover:n1+heal:n1 5,5 ok-write:n1 2,2", "position-regression"),
             ("final: 5,4 6,5 7,6 8,7 9,8", "valid"),
             ("final: 9,1 9,1 9,1 9,1 9,1 9,1 9,9", "valid"),
             ("final: 9,1 9,2 9,3 9,4 9,5 9,6", "unknown"),

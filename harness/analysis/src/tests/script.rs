@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use deposed_core::plan::Plan;
-use deposed_core::scenario::{Attempt, ExperimentEvent, ReadBackOccasion};
+use deposed_core::scenario::{Attempt, ExperimentEvent, ReadBackOccasion, Repair};
 use deposed_history::disturbance::{Clock, ControlPlane, Disk, Links, Processes};
 use deposed_history::orchestrator::{Action, KillCause};
 use deposed_history::{
@@ -35,7 +35,7 @@ pub(crate) fn history(script: &str) -> History {
             "jump-5s" => Some(Clock::JumpMs(5000).into()),
             "drift-2%" => Some(Clock::DriftPpm(20_000).into()),
             "slow-disk" => Some(Disk::Slow.into()),
-            "kill" | "stop" | "fence" => Some(Processes::Stopped.into()),
+            "kill" | "stop" | "fence" | "recover" => Some(Processes::Stopped.into()),
             "storm" => {
                 Some(Disturbance { links: Links::Stormy, ..Processes::KilledRepeatedly.into() })
             }
@@ -48,7 +48,10 @@ pub(crate) fn history(script: &str) -> History {
             _ => None,
         };
         id += u64::from(injected.is_some());
-        let f = if word.ends_with("-write") { "write" } else { "read" };
+        let f = match word.rsplit_once('-') {
+            Some((_, f @ ("write" | "delete"))) => f,
+            _ => "read",
+        };
         let client = |kind, error: &str| {
             [OpType::Invoke, kind].map(|kind| Op {
                 node: Some(node.into()),
@@ -63,6 +66,7 @@ pub(crate) fn history(script: &str) -> History {
             "roll-back" => ("upgrade", step(Build::Old)),
             "jump-5s" | "drift-2%" => ("clock", json!(null)),
             "fence" => (word, json!({ "by": "n2" })),
+            "recover" => (word, json!({ "by": Repair::BY })),
             "wipe-at-once" => ("wipe", json!(null)),
             _ => (word, json!(null)),
         };
@@ -91,7 +95,7 @@ pub(crate) fn history(script: &str) -> History {
             })
         };
         match word {
-            "ok" | "ok-write" => ops.extend(client(OpType::Ok, "")),
+            "ok" | "ok-write" | "ok-delete" => ops.extend(client(OpType::Ok, "")),
             "refuse" | "refuse-write" => ops.extend(client(OpType::Fail, "read-only")),
             "late-write" => ops.extend(client(OpType::Info, "timeout")),
             "unreachable" => ops.extend(client(OpType::Fail, "no client: timeout")),
