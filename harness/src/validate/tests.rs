@@ -341,9 +341,9 @@ fn is_reduction(record: &&Record) -> bool {
 }
 
 #[test]
-fn the_last_extension_of_a_budget_is_for_empty_entries_only() {
+fn the_last_extension_of_a_budget_is_for_empty_entries_and_findings_of_safety_only() {
     let (store, earlier, budget) = (&*TOY_STORE, &Coverage::default(), 10 * MINUTE);
-    let next = |records| {
+    let next = |records: &[Record]| {
         let focus = Some(Focus::Columns);
         let search = Search { store, seed: 0, records, earlier, budget, remaining: budget, focus };
         search.next().map(|trial| trial.purpose)
@@ -351,6 +351,16 @@ fn the_last_extension_of_a_budget_is_for_empty_entries_only() {
     let early = next(&healthy(0)[..3]).expect("most columns are empty");
     assert!(!matches!(early, Purpose::Baseline | Purpose::Challenges), "{early:?}");
     assert_eq!(next(healthy(0)), None);
+
+    let after_a_finding_of = |impact| {
+        let mut late = Record { number: healthy(0).len() + 1, ..any_walk() };
+        let outcome = late.outcome.as_mut().unwrap();
+        violate(outcome, "stale-read", |_| true);
+        outcome.run.findings[0].impact = impact;
+        next(&[healthy(0), &[late]].concat())
+    };
+    assert!(matches!(after_a_finding_of(Impact::Safety), Some(Purpose::Reduction { .. })));
+    assert_eq!(after_a_finding_of(Impact::Operations), None);
 }
 
 #[test]

@@ -18,6 +18,7 @@ mod walks;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use deposed_analysis::Impact;
 use deposed_analysis::validation::{Column, EntryResult};
 use deposed_checkers::{Guarantee, Verdict};
 use deposed_core::{ChaCha8Rng, FaultFamily};
@@ -205,9 +206,9 @@ impl<'a> Search<'a> {
             }),
             Some(focus @ (Focus::Verdict | Focus::Columns)) => {
                 let mut needed = self.kinds_for_empty_entries();
-                needed.push(Kind::Replay);
+                needed.extend([Kind::Replay, Kind::Reduction]);
                 if focus == Focus::Verdict {
-                    needed.extend([Kind::Challenges, Kind::Reduction, Kind::Baseline]);
+                    needed.extend([Kind::Challenges, Kind::Baseline]);
                 }
                 kinds.retain(|(kind, _)| needed.contains(kind));
             }
@@ -392,8 +393,12 @@ impl<'a> Search<'a> {
     fn reduction(&self, findings: &[FindingGroup<'_>]) -> Option<Trial> {
         let mut candidates = Vec::new();
         for finding in findings {
+            let impact = finding.impact(self.store);
+            if self.focus == Some(Focus::Columns) && impact != Impact::Safety {
+                continue;
+            }
             let investigation = investigate(finding, self.records, self.store);
-            let turn = (finding.impact(self.store), investigation.trials);
+            let turn = (impact, investigation.trials);
             if let Some(trial) = self.next_step(finding, investigation)
                 && trial.estimate + self.overhead() <= self.remaining
             {
