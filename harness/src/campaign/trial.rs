@@ -114,7 +114,12 @@ pub(crate) enum Purpose {
     Damage,
     /// Does what another trial could not judge recur if the steps before it are played again?
     #[serde(alias = "stall")]
-    Replay { trial: usize },
+    Replay {
+        trial: usize,
+        /// The position of the experiment that had the gap. `None` if the whole trial is played.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        experiment: Option<usize>,
+    },
     /// Does a finding recur with this trial's configuration?
     Reduction { finding: FindingKey },
     /// Does it recur with the protection that the description names for it?
@@ -251,7 +256,12 @@ impl Record {
 
     /// The number of the trial that it plays again, if it is a replay.
     pub(crate) const fn replay_of(&self) -> Option<usize> {
-        if let Purpose::Replay { trial } = self.trial.purpose { Some(trial) } else { None }
+        if let Purpose::Replay { trial, .. } = self.trial.purpose { Some(trial) } else { None }
+    }
+
+    /// The experiment of that trial which it is for, unless it plays them all.
+    pub(crate) const fn replayed_experiment(&self) -> Option<usize> {
+        if let Purpose::Replay { experiment, .. } = self.trial.purpose { experiment } else { None }
     }
 
     /// The number of times that it got through the experiments that it repeats. What was odd came in the last of them.

@@ -100,7 +100,7 @@ fn describe(Trial { purpose, config, .. }: &Trial) -> String {
         Purpose::Storms => "storms".into(),
         Purpose::Damage => "damaged files".into(),
         Purpose::Challenges => "faults on the leader".into(),
-        Purpose::Replay { trial } => format!("playing trial {trial} again"),
+        Purpose::Replay { trial, .. } => format!("playing trial {trial} again"),
         Purpose::Walk => format!("walk on {}", counted(config.nodes as u64, "node")),
         Purpose::Reduction { finding } => {
             format!("reducing the finding of trial {}", finding.trial)

@@ -544,6 +544,7 @@ fn result<'a>(
             || run.findings.iter().any(|found| is_waived_by_workload(store, record, found)),
         was_alone: record.trial.is_alone,
         replay_of: record.replay_of(),
+        replayed_experiment: record.replayed_experiment(),
         rounds: record.replay_of().map_or(1, |_| record.rounds_played()),
         is_unreplicated: store.is_unreplicated(record.trial.config.nodes),
         run,

@@ -1558,14 +1558,23 @@ fn the_faults_that_people_come_for_get_a_handful_of_challenges_early() {
 
 /// Runs a validation whose first part of the baseline has a gap in its second experiment. Returns the replays too.
 fn with_one_gap(cause: GapCause, end: &End) -> (Vec<Record>, Vec<Record>) {
+    with_gaps(&[(1, Guarantee::Recovery)], cause, end)
+}
+
+/// The same, with a gap for some guarantee in each of some experiments.
+fn with_gaps(
+    gaps: &[(usize, Guarantee)],
+    cause: GapCause,
+    end: &End,
+) -> (Vec<Record>, Vec<Record>) {
     let is_first = std::cell::Cell::new(true);
     let records = simulate(0, |trial, outcome| {
         if trial.purpose == Purpose::Baseline && is_first.take() {
-            let gap = Gap::new("late")
-                .of(Guarantee::Recovery)
-                .caused_by(cause)
-                .at(outcome.run.experiments[1].began_ns);
-            outcome.run.gaps = vec![Gap { impact: Impact::Operations, ..gap }];
+            for &(experiment, guarantee) in gaps {
+                let began_ns = outcome.run.experiments[experiment].began_ns;
+                let gap = Gap::new("late").of(guarantee).caused_by(cause).at(began_ns);
+                outcome.run.gaps.push(Gap { impact: Impact::Operations, ..gap });
+            }
             outcome.run.unjudged = outcome.run.gaps.clone();
             outcome.end = end.clone();
         } else if matches!(trial.purpose, Purpose::Replay { .. }) {
@@ -1588,6 +1597,22 @@ fn an_oddity_is_played_again_and_then_leaves_no_doubt() {
     plan::validate(plan, &registry, Consent::default()).unwrap();
     let judgement = scorecard(&records).judgement;
     assert_eq!((judgement.doubts.len(), judgement.seen_once[0].once_in), (0, Some(4)));
+}
+
+#[test]
+fn each_experiment_with_a_gap_has_its_own_replay() {
+    let gaps = [(0, Guarantee::Progress), (3, Guarantee::Recovery)];
+    let (records, replays) =
+        with_gaps(&gaps, GapCause::Store, &End::Checked { verdict: Verdict::Unknown });
+    assert_eq!(Vec::from_iter(replays.iter().map(Record::round)), [(1, 3), (2, 3)]);
+    let doubts = |records: &[Record]| scorecard(records).judgement.doubts.len();
+    assert_eq!(doubts(&records), 0);
+
+    // Not even the same faults settle the gap of another experiment.
+    let mut mistaken = records;
+    let trial = replays[1].replay_of().unwrap();
+    mistaken[replays[1].number - 1].trial.purpose = Purpose::Replay { trial, experiment: Some(0) };
+    assert_eq!(doubts(&mistaken), 1);
 }
 
 #[test]

@@ -82,6 +82,7 @@ impl LabRun {
             promises_less: false,
             was_alone: true,
             replay_of: None,
+            replayed_experiment: None,
             rounds: 1,
             run: &self.summary,
             finding_ids: vec![String::new(); self.summary.findings.len()],

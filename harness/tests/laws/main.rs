@@ -288,6 +288,7 @@ fn one_run_one_story() {
                 is_unreplicated: false,
                 was_alone: false,
                 replay_of: None,
+                replayed_experiment: None,
                 rounds: 1,
                 run: &summary,
                 finding_ids,

@@ -75,6 +75,13 @@ pub fn recurs_in(replay: &RunSummary, gap: &Gap) -> bool {
     later.any(|other| other.guarantee == gap.guarantee && (is_late(gap) || !is_late(other)))
 }
 
+/// Returns whether a replay of one `experiment` of a run, or of all for `None`, is for a gap. Another experiment with the
+/// same faults may lack the steps that matter.
+pub fn is_replay_for(experiment: Option<usize>, run: &RunSummary, gap: &Gap) -> bool {
+    experiment.is_none()
+        || experiment == gap.at_ms.map(|time_ms| run.experiment_at(time_ms).unwrap_or(0))
+}
+
 /// Counts the `rounds` of a replay that could have shown a gap of `run` again: the faults that preceded it have to
 /// strike, and the guarantee has to be judged.
 pub fn tries_in(replay: &RunSummary, rounds: usize, run: &RunSummary, gap: &Gap) -> usize {
@@ -174,8 +181,11 @@ pub(super) fn remaining(trial: &CheckedTrial<'_>, all: &[CheckedTrial<'_>]) -> V
         if replays.clone().any(|replay| is_convicted_in(replay.run, trial.run, gap)) {
             continue;
         }
+        let own = replays
+            .clone()
+            .filter(|replay| is_replay_for(replay.replayed_experiment, trial.run, gap));
         let tries: usize =
-            replays.clone().map(|replay| tries_in(replay.run, replay.rounds, trial.run, gap)).sum();
+            own.map(|replay| tries_in(replay.run, replay.rounds, trial.run, gap)).sum();
         let has_recurred = replays.clone().any(|replay| recurs_in(replay.run, gap))
             || is_seen_elsewhere(gap, trial, all);
         let once_in = (tries >= TRIES_MIN && !has_recurred).then_some(tries + 1);

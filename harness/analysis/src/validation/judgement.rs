@@ -111,7 +111,9 @@ pub struct CheckedTrial<'a> {
     pub was_alone: bool,
     /// The number of the trial that it plays again, if it is a replay.
     pub replay_of: Option<usize>,
-    /// The number of times that it got through those experiments.
+    /// The position of the experiment of that trial which it is for. `None` if it plays them all.
+    pub replayed_experiment: Option<usize>,
+    /// The number of times that it got through what it plays again.
     pub rounds: usize,
     /// The summary of its run.
     pub run: &'a RunSummary,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use deposed_analysis::Gap;
-use deposed_analysis::validation::{follows_outage, open_gaps, recurs_in, tries_in};
+use deposed_analysis::validation::{follows_outage, is_replay_for, open_gaps, recurs_in, tries_in};
 
 use super::Search;
 use crate::campaign::TrialConfig;
@@ -12,7 +12,7 @@ use crate::campaign::trial::{End, Purpose, Record, Trial};
 /// The number of times that the experiments before something odd are played again.
 const ODDITY_ROUNDS: usize = 3;
 
-/// The most replays of one trial. A further one is made only if the earlier ones had too few rounds.
+/// The most replays for one gap. A further one is made only if the earlier ones had too few rounds.
 const REPLAYS_MAX: usize = 2;
 
 /// The longest chain of replays, each of which saw something else that was odd.
@@ -40,54 +40,54 @@ impl Search<'_> {
     }
 
     fn may_replay(&self, record: &Record) -> bool {
-        let replays = self.replays_of(record);
         let depth =
             std::iter::successors(self.original_of(record), |other| self.original_of(other))
                 .count();
         record.checked_run().is_some()
             && depth < DEPTH_MAX
-            && replays.clone().count() < REPLAYS_MAX
-            && replays.clone().all(|replay| replay.outcome.is_some())
+            && self.replays_of(record).all(|replay| replay.outcome.is_some())
     }
 
     fn of_gaps(&self, record: &Record) -> Option<Trial> {
-        let purpose = Purpose::Replay { trial: record.number };
+        let purpose = Purpose::Replay { trial: record.number, experiment: None };
         let replays =
             Vec::from_iter(self.replays_of(record).filter(|replay| replay.checked_run().is_some()));
         if record.was_starved() {
             let mut trial = Trial { purpose, is_alone: true, ..record.trial.clone() };
             trial.config.rate = trial.config.rate.map(|rate| (rate / 2.0).ceil());
-            return replays.is_empty().then_some(trial);
+            let is_due = replays.is_empty() && self.replays_of(record).count() < REPLAYS_MAX;
+            return is_due.then_some(trial);
         }
         // What has recurred is a doubt, however often it is played.
         let original = self.original_of(record).filter(|original| !original.was_starved());
         let others = replays.iter().copied().chain(original).filter_map(Record::checked_run);
         let run = record.checked_run()?;
         let is_open = |gap: &&Gap| {
-            let tries = replays.iter().filter_map(|replay| {
+            let is_own = |replay: &&Record| is_replay_for(replay.replayed_experiment(), run, gap);
+            let own = Vec::from_iter(self.replays_of(record).filter(is_own));
+            let tries = own.iter().filter_map(|replay| {
                 Some(tries_in(replay.checked_run()?, replay.rounds_played(), run, gap))
             });
-            tries.sum::<usize>() < ODDITY_ROUNDS
+            own.len() < REPLAYS_MAX
+                && tries.sum::<usize>() < ODDITY_ROUNDS
                 && !follows_outage(run, gap)
                 && !others.clone().any(|other| recurs_in(other, gap))
         };
-        let times = Vec::from_iter(open_gaps(run).filter(is_open).map(|gap| gap.at_ms));
-        if times.is_empty() {
-            return None;
-        }
-        let times: Option<Vec<u64>> = times.into_iter().collect();
-        let around = times.and_then(|times| repetition(record, &times));
+        // One experiment at a time: those between two gaps would take long, and their faults could excuse what recurs.
+        // A gap without a time needs the whole trial, which serves for the others too.
+        let first = open_gaps(run).filter(is_open).min_by_key(|gap| gap.at_ms)?;
+        let around = first.at_ms.and_then(|time_ms| repetition(record, time_ms));
         let whole = || Trial { purpose, credits: Vec::new(), ..record.trial.clone() };
         // Alone, the machine's load is no explanation for what the replay sees.
         Some(Trial { is_alone: true, goes_on: true, ..around.unwrap_or_else(whole) })
     }
 }
 
-/// Returns a trial that repeats the experiments at some times in milliseconds, together with the one before them.
-fn repetition(record: &Record, times: &[u64]) -> Option<Trial> {
+/// Returns a trial that repeats the experiment at a time, together with the one before it.
+fn repetition(record: &Record, time_ms: u64) -> Option<Trial> {
     let played = record.played()?;
-    let first = played.experiment_at(*times.iter().min()?).saturating_sub(1);
-    let last = played.experiment_at(*times.iter().max()?);
+    let last = played.experiment_at(time_ms);
+    let first = last.saturating_sub(1);
     let own = played.run.experiments.iter().filter(|own| (first..=last).contains(&own.experiment));
     let took_ns: u64 = own.filter_map(|own| Some(own.ended_ns?.saturating_sub(own.began_ns))).sum();
     let estimate = Duration::from_nanos(took_ns) * ODDITY_ROUNDS as u32;
@@ -96,5 +96,6 @@ fn repetition(record: &Record, times: &[u64]) -> Option<Trial> {
         ..record.trial.config.clone()
     };
     config.faults.scenario = Some(played.within(first..last + 1, None)?.repeated(ODDITY_ROUNDS)?);
-    Some(Trial::new(Purpose::Replay { trial: record.number }, config, estimate))
+    let purpose = Purpose::Replay { trial: record.number, experiment: Some(last) };
+    Some(Trial::new(purpose, config, estimate))
 }
