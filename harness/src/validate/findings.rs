@@ -253,25 +253,27 @@ impl<'a> FindingGroup<'a> {
         columns_of(&self.causes)
     }
 
-    /// The families of which nobody knows whether one is enough for its symptom.
+    /// The families of which nobody knows whether one is enough for its symptom, each with the trial that suggests it.
     ///
-    /// A complete reduction shows what it needs, and so explains the later occurrences that had such faults. Any other
-    /// was merged on a guess, and may be a second defect with the same symptom.
-    pub(super) fn possible_columns(&self, is_reduced: bool) -> BTreeSet<Column> {
-        let mut columns = if is_reduced { BTreeSet::new() } else { self.columns() };
+    /// A complete reduction shows what it needs, and so explains the later occurrences that came after such faults. Any
+    /// other was merged on a guess, and may be a second defect with the same symptom.
+    pub(super) fn possible_columns(&self, is_reduced: bool) -> Vec<(usize, BTreeSet<Column>)> {
+        let mut by_trial = Vec::new();
+        if !is_reduced {
+            by_trial.push((self.key.trial, self.columns()));
+        }
         for (record, violation) in self.later_occurrences() {
-            let is_explained = is_reduced && self.has_cause_among(&causes_in(record, violation));
+            let is_explained = is_reduced && self.has_causes_among(&causes_in(record, violation));
             if !is_explained && let Some(played) = record.played() {
-                columns.extend(played.suspects(violation).into_iter().map(Injected::column));
+                by_trial.push((record.number, columns_of(&played.suspects(violation))));
             }
         }
-        columns
+        by_trial
     }
 
-    /// Whether some injections are like one that it needs, or it needs none.
-    fn has_cause_among(&self, injections: &[&Injected]) -> bool {
-        self.causes.is_empty()
-            || self.causes.iter().any(|own| injections.iter().any(|other| are_alike(own, other)))
+    /// Whether each injection that it needs is like one of these.
+    fn has_causes_among(&self, injections: &[&Injected]) -> bool {
+        self.causes.iter().all(|own| injections.iter().any(|other| are_alike(own, other)))
     }
 
     pub(crate) fn key(&self) -> FindingKey {

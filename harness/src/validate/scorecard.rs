@@ -50,8 +50,9 @@ impl Scoring<'_> {
         let trials = Vec::from_iter(trials);
         let mut judgement = Judgement::new(&self.scope(), &trials, interrupted);
         for (group, finding) in groups.iter().zip(&findings) {
-            let columns = group.possible_columns(finding.reduced);
-            judgement.guarantees.suspect(&finding.id(), &columns, finding.first_trial);
+            for (trial, columns) in group.possible_columns(finding.reduced) {
+                judgement.guarantees.suspect(&finding.id(), &columns, trial);
+            }
         }
         let mut hosts = Vec::new();
         if !plan.cluster.is_embedded() {

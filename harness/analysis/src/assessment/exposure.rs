@@ -71,8 +71,8 @@ impl Assessment<'_> {
             }
             for call in calls_within(history, injection) {
                 let Some(node) = history.op(call.invocation()).node() else { continue };
-                // A leader may renew a lease by itself, as etcd's does. And the deletion of a key
-                // that does not exist leaves nothing to replicate.
+                // A leader may renew a lease by itself, as etcd's does. And a deletion may have
+                // found no key, which leaves nothing to replicate.
                 let may_be_local =
                     matches!(Function::of(history, call), Some(Function::Renew | Function::Delete));
                 let is_committed =
