@@ -170,7 +170,7 @@ pub(crate) enum Focus {
     /// After those, the other kinds of trial get back the time that they have lost.
     Verdict,
     /// The replays and the empty entries that keep the verdict open. Reductions and the baseline can crowd those out.
-    /// Only findings of safety are still reduced: they have settled the verdict, and users quote them.
+    /// Only findings of safety are still reduced, and first: they have settled the verdict, and users quote them.
     Columns,
 }
 

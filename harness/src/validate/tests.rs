@@ -352,15 +352,18 @@ fn the_last_extension_of_a_budget_is_for_empty_entries_and_findings_of_safety_on
     assert!(!matches!(early, Purpose::Baseline | Purpose::Challenges), "{early:?}");
     assert_eq!(next(healthy(0)), None);
 
-    let after_a_finding_of = |impact| {
+    let after_a_finding_of = |impact, gaps: &[Gap]| {
         let mut late = Record { number: healthy(0).len() + 1, ..any_walk() };
         let outcome = late.outcome.as_mut().unwrap();
         violate(outcome, "stale-read", |_| true);
         outcome.run.findings[0].impact = impact;
+        outcome.run.unjudged = gaps.to_vec();
         next(&[healthy(0), &[late]].concat())
     };
-    assert!(matches!(after_a_finding_of(Impact::Safety), Some(Purpose::Reduction { .. })));
-    assert_eq!(after_a_finding_of(Impact::Operations), None);
+    let odd = &[Gap::new("odd").of(Guarantee::NoCrash)];
+    assert!(matches!(after_a_finding_of(Impact::Safety, odd), Some(Purpose::Reduction { .. })));
+    assert!(matches!(after_a_finding_of(Impact::Operations, odd), Some(Purpose::Replay { .. })));
+    assert_eq!(after_a_finding_of(Impact::Operations, &[]), None);
 }
 
 #[test]

@@ -231,6 +231,8 @@ impl<'a> Search<'a> {
         let of_challenges =
             used.mul_f64(challenges.div_duration_f64(with_faults.max(TRIAL_TIME_MIN)));
         let conditions = [
+            // What a replay could settle no longer changes the verdict, and it would idle the other jobs.
+            (Kind::Reduction, self.focus == Some(Focus::Columns)),
             (
                 Kind::Replay,
                 is_late || self.spent_on(Kind::Replay) <= with_faults.mul_f64(REPLAYS_FIRST),
