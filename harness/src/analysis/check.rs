@@ -1,4 +1,4 @@
-//! Loads a history and runs one checker within its budget.
+//! Loads a history and runs checkers within their budgets.
 
 use std::fs::File;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use anyhow::Context;
 use deposed_agent::procfs::available_memory_bytes;
-use deposed_analysis::Check;
+use deposed_analysis::{Check, Impact};
 use deposed_checkers::{Analysis, Budget, Checker, Undecided, Verdict};
 use deposed_core::plan::Limits;
 use deposed_history::{History, ReadOptions};
@@ -35,12 +35,15 @@ pub fn load_history(
 /// The factor by which a default time budget grows for a second attempt.
 const MORE_TIME: u32 = 10;
 
-/// Runs a checker. If it panics, its verdict is `unknown`. If it is left undecided by a default limit, it is run once
-/// more, with ten times the time and half of the available memory. A limit that the user has chosen is kept.
+/// Runs the checkers of one history, and returns their results in the same order. One that panics is `unknown`.
+///
+/// One that a default limit leaves undecided is run once more, with ten times the time and half of the available
+/// memory. A limit that the user has chosen is kept. There is no second attempt if another checker has found a
+/// violation of safety: the verdict can get no worse, and lost data is just what makes a search for an order long.
 ///
 /// # Examples
 /// ```
-/// use deposed::analysis::{load_history, run_checker};
+/// use deposed::analysis::{load_history, run_checkers};
 /// use deposed::checkers::{ModelOptions, Verdict, checker};
 /// use deposed::event::Events;
 ///
@@ -55,27 +58,42 @@ const MORE_TIME: u32 = 10;
 /// let events = Events::new(drop);
 /// let history = load_history(file.path(), &Default::default(), &events)?;
 /// let register = checker("register", &ModelOptions::default())?;
-/// let check = run_checker(&history, &*register, &Default::default(), &events);
-/// assert_eq!(check.analysis.verdict, Verdict::Invalid);
+/// let checks = run_checkers(&history, &[register], &Default::default(), &events);
+/// assert_eq!(checks[0].analysis.verdict, Verdict::Invalid);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-pub fn run_checker(
+pub fn run_checkers(
     history: &History,
-    checker: &dyn Checker,
+    checkers: &[Box<dyn Checker + '_>],
     limits: &Limits,
     events: &Events,
-) -> Check {
-    let start = Instant::now();
-    let (mut analysis, has_run_out) = attempt(history, checker, limits, events);
-    if has_run_out && analysis.verdict == Verdict::Unknown {
-        let larger = enlarged(limits);
-        if larger != *limits {
-            (analysis, _) = attempt(history, checker, &larger, events);
+) -> Vec<Check> {
+    let announce = |check: &Check| events.emit(Event::Checked { check: Box::new(check.clone()) });
+    let larger = enlarged(limits);
+    let mut checks = Vec::new();
+    let mut undecided = Vec::new();
+    for (index, checker) in checkers.iter().enumerate() {
+        let (check, has_run_out) = attempt(history, &**checker, limits, events);
+        if has_run_out && check.analysis.verdict == Verdict::Unknown && larger != *limits {
+            undecided.push(index);
+        } else {
+            announce(&check);
         }
+        checks.push(check);
     }
-    let check = Check { analysis, elapsed_ms: start.elapsed().as_millis() as u64 };
-    events.emit(Event::Checked { check: Box::new(check.clone()) });
-    check
+    for index in undecided {
+        if !checks.iter().any(violates_safety) {
+            let (mut second, _) = attempt(history, &*checkers[index], &larger, events);
+            second.elapsed_ms += checks[index].elapsed_ms;
+            checks[index] = second;
+        }
+        announce(&checks[index]);
+    }
+    checks
+}
+
+fn violates_safety(Check { analysis, .. }: &Check) -> bool {
+    analysis.anomalies.iter().any(|anomaly| Impact::of_kind(&anomaly.kind) == Impact::Safety)
 }
 
 fn enlarged(limits: &Limits) -> Limits {
@@ -92,12 +110,12 @@ fn enlarged(limits: &Limits) -> Limits {
 }
 
 /// Returns the result of one attempt, and whether that has reached a limit.
-fn attempt(
+pub(super) fn attempt(
     history: &History,
     checker: &dyn Checker,
     limits: &Limits,
     events: &Events,
-) -> (Analysis, bool) {
+) -> (Check, bool) {
     events.emit(Event::Checking {
         checker: checker.name().into(),
         budget_s: limits.check_time.as_secs(),
@@ -116,11 +134,15 @@ fn attempt(
             vec![reason],
         )
     });
-    (analysis, budget.has_run_out())
+    (Check { analysis, elapsed_ms: start.elapsed().as_millis() as u64 }, budget.has_run_out())
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use deposed_checkers::{ModelOptions, checker};
+
     use super::*;
 
     struct Broken;
@@ -135,11 +157,53 @@ mod tests {
         }
     }
 
+    /// Reaches a limit in its first attempt only.
+    #[derive(Default)]
+    struct Slow {
+        was_tried: AtomicBool,
+    }
+
+    impl Checker for Slow {
+        fn name(&self) -> &str {
+            "slow"
+        }
+
+        fn check(&self, history: &History, budget: &Budget) -> Analysis {
+            let mut undecided = Vec::new();
+            if !self.was_tried.swap(true, Ordering::Relaxed)
+                && let Err(limit) = budget.reserve(u64::MAX)
+            {
+                undecided.push(Undecided::whole(history, limit.to_string()));
+            }
+            Analysis::from_findings(self.name(), "", Vec::new(), undecided)
+        }
+    }
+
+    fn verdicts(history: &str, checkers: &[Box<dyn Checker + '_>]) -> Vec<Verdict> {
+        let loaded = deposed_history::read_str(history).unwrap();
+        let checks =
+            run_checkers(&loaded.history, checkers, &Limits::default(), &Events::new(drop));
+        checks.iter().map(|check| check.analysis.verdict).collect()
+    }
+
     #[test]
     fn a_panicking_checker_yields_unknown() {
-        let check =
-            run_checker(&History::default(), &Broken, &Limits::default(), &Events::new(drop));
-        assert_eq!(check.analysis.verdict, deposed_checkers::Verdict::Unknown);
+        let events = Events::new(drop);
+        let (check, _) = attempt(&History::default(), &Broken, &Limits::default(), &events);
+        assert_eq!(check.analysis.verdict, Verdict::Unknown);
         assert!(check.analysis.undecided[0].reason.contains("index out of bounds"));
+    }
+
+    #[test]
+    fn a_checker_gets_a_second_attempt_unless_safety_is_already_violated() {
+        use Verdict::{Invalid, Unknown, Valid};
+        for (read, expected) in [(1, [Valid, Valid]), (2, [Unknown, Invalid])] {
+            let history = format!(
+                "{{:process 0 :type :invoke :f :write :value 1}} {{:process 0 :type :ok :f :write :value 1}}
+                 {{:process 0 :type :invoke :f :read :value nil}} {{:process 0 :type :ok :f :read :value {read}}}"
+            );
+            let register = checker("register", &ModelOptions::default()).unwrap();
+            assert_eq!(verdicts(&history, &[Box::new(Slow::default()), register]), expected);
+        }
     }
 }

@@ -5,6 +5,6 @@ mod logs;
 mod offline;
 pub(crate) mod online;
 
-pub use check::{load_history, run_checker};
+pub use check::{load_history, run_checkers};
 pub use logs::Selection;
 pub use offline::{Analyzed, analyze};

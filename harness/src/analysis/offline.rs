@@ -11,7 +11,7 @@ use deposed_history::fencing::final_phase;
 use deposed_history::{History, Injection, Position, ReadOptions, injections};
 use deposed_report::{Line, Report, ShrinkSummary};
 
-use super::check::{load_history, run_checker};
+use super::check::{load_history, run_checkers};
 use super::logs::{self, Selection};
 use crate::event::Events;
 use crate::run_dir::{RunDir, RunRecord, RunStatus, read_json};
@@ -115,9 +115,8 @@ pub fn analyze(
     let is_cut_short = record.ending != Ending::Normal && final_phase(&history).is_none();
     let prefix = is_cut_short.then(|| history.prefix(Position::NEVER));
     let checked = prefix.as_ref().unwrap_or(&history);
-    let checks = Vec::from_iter(
-        all.into_iter().map(|checker| run_checker(checked, &*checker, &plan.limits, events)),
-    );
+    let checks = run_checkers(checked, &all, &plan.limits, events);
+    drop(all);
     let logs = Vec::new();
     let shrink = read_shrink(dir, events);
     let dir = dir.clone();

@@ -10,7 +10,7 @@ use deposed_core::plan::Limits;
 use deposed_core::{Waivers, Workload};
 use deposed_history::{Header, History, Op};
 
-use super::check::run_checker;
+use super::check::attempt;
 use crate::event::Events;
 
 /// The least time between two checks, in the time of the history.
@@ -61,10 +61,9 @@ fn violation(history: &History, workload: &dyn Workload, settings: &Guarantees) 
     let reads_are_fresh = workload.guarantees(settings).contains(&Guarantee::LinearizableReads)
         && !waivers.at_end().contains(Guarantee::LinearizableReads);
     let checkers = waivers.checkers_of(workload);
-    let checks = checkers
-        .iter()
-        .map(|checker| run_checker(history, &**checker, &limits, &Events::new(drop)));
-    checks.flat_map(|check| check.analysis.anomalies).find(|anomaly| {
+    let checks =
+        checkers.iter().map(|checker| attempt(history, &**checker, &limits, &Events::new(drop)));
+    checks.flat_map(|(check, _)| check.analysis.anomalies).find(|anomaly| {
         // The audit log, which is collected at the end, may show that the resource kept the write.
         let awaits_log =
             anomaly.kind == AnomalyKind::DualLeaderEffect && workload.needs_audit_log();

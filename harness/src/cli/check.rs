@@ -16,7 +16,7 @@ use deposed_report::{check_line, wrap};
 
 use super::output::{lines, stderr_events};
 use super::{ResultsArgs, duration, note, out};
-use crate::analysis::{analyze, load_history, run_checker};
+use crate::analysis::{analyze, load_history, run_checkers};
 use crate::lookup::find_run;
 use crate::plan::values::GuaranteeArgs;
 use crate::run_dir::{HISTORY, RunDir, RunRecord, resolve_inside};
@@ -196,10 +196,7 @@ impl Args {
                 )));
             }
         }
-        let mut checks: Vec<_> = checkers
-            .iter()
-            .map(|checker| run_checker(&history, &**checker, &plan.limits, &events))
-            .collect();
+        let mut checks = run_checkers(&history, &checkers, &plan.limits, &events);
         if record.has_lost_claim {
             note(
                 "the run lost its claim on the nodes: only the part before that is judged, and cannot be valid",
