@@ -159,7 +159,8 @@ impl Nemeses {
         }
         let (listed, _) = self.build_list(plan, &*cx.system);
         let timing = timing(&plan.faults, &listed, plan.limits.time, &*cx.system);
-        Executor::new(plan, pool, Arc::new(Coordinator::new(cx.clone(), shared, timing))).await
+        let run = Coordinator::new(cx.clone(), shared, timing, plan.limits.recovery_time());
+        Executor::new(plan, pool, Arc::new(run)).await
     }
 
     /// Builds and prepares the nemesis for one specification, for use without an executor.

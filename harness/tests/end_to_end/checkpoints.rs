@@ -146,19 +146,35 @@ fn kill_once(
 }
 
 #[test]
-fn a_procedure_that_is_due_waits_neither_for_a_join_nor_for_the_recovery_time() {
+fn a_procedure_that_is_due_does_not_wait_for_a_join() {
     let sandbox = Sandbox::new();
     let description = "failover_time = '1s'
         service.joined = { run = 'test ! -e {{ data }}/locked', within = '1h' }
         recover.run = 'rm {{ data }}/locked'";
     // The procedure would fail on a node that is not yet up.
     let (run, attempts) =
-        kill_once(&sandbox, "sleep 3; touch locked", description, "--recovery-time 1h");
+        kill_once(&sandbox, "sleep 3; touch locked", description, "--recovery-time 3s");
     run.exits(0).prints(&["n1 is up, but has not joined", "needed an operator"]);
     assert_eq!(
         (&attempts[1]["after"], &attempts[1]["shortfalls"]),
         (&json!("operator"), &json!([]))
     );
+}
+
+#[test]
+fn a_procedure_does_not_forestall_a_store_that_recovers_by_itself() {
+    let sandbox = Sandbox::new();
+    let description = "failover_time = '1s'
+        service.joined = { run = 'test ! -e {{ data }}/locked', within = '1h' }
+        recover.run = 'rm {{ data }}/locked'";
+    let (run, attempts) = kill_once(
+        &sandbox,
+        "touch locked; (sleep 5; rm locked) & true",
+        description,
+        "--recovery-time 1h",
+    );
+    run.exits(0);
+    assert_eq!(attempts.as_array().unwrap().len(), 1, "{attempts}");
 }
 
 #[test]

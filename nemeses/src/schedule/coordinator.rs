@@ -2,6 +2,7 @@
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use deposed_core::{FaultContext, FaultError, FaultSpec, Node};
 use futures_util::future::join_all;
@@ -33,10 +34,15 @@ pub(crate) struct Coordinator {
 }
 
 impl Coordinator {
-    pub(crate) fn new(cx: FaultContext, shared: SharedState, timing: Timing) -> Self {
+    pub(crate) fn new(
+        cx: FaultContext,
+        shared: SharedState,
+        timing: Timing,
+        recovery_time: Duration,
+    ) -> Self {
         let locks = TargetLocks::default();
         Self {
-            operator: Operator::new(&cx),
+            operator: Operator::new(&cx, recovery_time),
             cx,
             shared,
             timing,

@@ -1,7 +1,10 @@
 //! Deciding when a store has waited long enough for its `[recover]`.
 //!
 //! That is so if one of the procedure's occasions has come, every fault is healed, no node is still starting, and
-//! the clients' writes have then failed for a failover time. Any longer wait for the store is pointless.
+//! the clients' writes have then failed for the recovery time. Its nodes' time to join is not awaited.
+//!
+//! It must not run sooner. Some stores also try to recover by themselves, and that may be what loses their data. An
+//! operator who came first would hide it.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -22,6 +25,7 @@ pub(super) struct Operator {
     occasions: Vec<ProcedureOccasion>,
     replicas: Vec<String>,
     failover_time: Duration,
+    recovery_time: Duration,
     /// Has one more owner for each node that is not yet up.
     starts: Arc<()>,
     state: Mutex<State>,
@@ -38,7 +42,7 @@ struct State {
 }
 
 impl Operator {
-    pub(super) fn new(cx: &FaultContext) -> Self {
+    pub(super) fn new(cx: &FaultContext, recovery_time: Duration) -> Self {
         let procedure = cx.system.recovery_procedure();
         Self {
             occasions: procedure
@@ -46,6 +50,7 @@ impl Operator {
                 .unwrap_or_default(),
             replicas: super::executor::replicas(cx.cluster.nodes(), &*cx.system),
             failover_time: cx.system.info().failover_time.unwrap_or(DEFAULT_FAILOVER_TIME),
+            recovery_time,
             starts: Arc::default(),
             state: Mutex::default(),
         }
@@ -92,7 +97,7 @@ impl Operator {
         let asked = Instant::now();
         loop {
             if let Some(since) = self.due_since(locks)
-                && let Some(outage) = activity.outage(since, self.failover_time, asked)
+                && let Some(outage) = activity.outage(since, self.recovery_time, asked)
             {
                 lock(&self.state).has_ended_wait = true;
                 return outage;

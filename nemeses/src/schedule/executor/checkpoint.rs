@@ -353,7 +353,7 @@ impl<'a> Checker<'a> {
 
     /// Examines the store, but only until it needs its operator.
     async fn examine_until_operator(&mut self, attempt: &mut Attempt) {
-        let Executor { run, load, .. } = self.executor;
+        let Executor { run, load, demands, .. } = self.executor;
         let activity = &self.events.activity().clone();
         let examination = async {
             if run.operator.has_ended_wait() {
@@ -363,7 +363,7 @@ impl<'a> Checker<'a> {
             } else if run.operator.is_due() && load.order().load == Load::Normal {
                 // The inspection would hold back the writes that show an outage, for as long as its reads fail.
                 let _ =
-                    timeout(run.timing.failover_limit, activity.writes_through(None, &[], 1)).await;
+                    timeout(demands.recovery_time * 2, activity.writes_through(None, &[], 1)).await;
             }
             self.examine(attempt).await;
         };
