@@ -45,13 +45,14 @@ impl Scoring<'_> {
         let plan = &self.manifest.plan;
         let groups = group(self.records, self.store);
         let findings = Vec::from_iter(groups.iter().map(|group| self.describe(group)));
+        let keys = scorecard::table_keys(&findings);
         let trials =
-            self.records.iter().filter_map(|record| result(self.store, record, &groups, &findings));
+            self.records.iter().filter_map(|record| result(self.store, record, &groups, &keys));
         let trials = Vec::from_iter(trials);
         let mut judgement = Judgement::new(&self.scope(), &trials, interrupted);
-        for (group, finding) in groups.iter().zip(&findings) {
+        for ((group, finding), key) in groups.iter().zip(&findings).zip(&keys) {
             for (trial, columns) in group.possible_columns(finding.reduced) {
-                judgement.guarantees.suspect(&finding.id(), &columns, trial);
+                judgement.guarantees.suspect(key, &columns, trial);
             }
         }
         let mut hosts = Vec::new();
@@ -530,13 +531,13 @@ fn result<'a>(
     store: &Store,
     record: &'a Record,
     groups: &[FindingGroup<'_>],
-    findings: &[scorecard::ScorecardFinding],
+    keys: &[String],
 ) -> Option<CheckedTrial<'a>> {
     let verdict = record.verdict()?;
     let run = record.checked_run()?;
     let id = |found: &FindingRecord| {
-        let own = groups.iter().zip(findings).find(|(group, _)| group.has(found));
-        own.map_or_else(|| found.signature.id(), |(_, finding)| finding.id())
+        let own = groups.iter().zip(keys).find(|(group, _)| group.has(found));
+        own.map_or_else(|| found.signature.id(), |(_, key)| key.clone())
     };
     Some(CheckedTrial {
         number: record.number,

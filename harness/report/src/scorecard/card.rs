@@ -156,6 +156,22 @@ pub struct RemedyResult {
     pub price: Vec<Row>,
 }
 
+/// Returns the keys by which the table of guarantees refers to the findings: their ids, such as `dfab1849`.
+///
+/// Findings with one symptom share an id until they are reduced, so the second is `dfab1849-2`.
+pub fn table_keys(findings: &[ScorecardFinding]) -> Vec<String> {
+    let ids = Vec::from_iter(findings.iter().map(ScorecardFinding::id));
+    let key = |(index, id): (usize, &String)| match ids[..index]
+        .iter()
+        .filter(|&own| own == id)
+        .count()
+    {
+        0 => id.clone(),
+        earlier => format!("{id}-{}", earlier + 1),
+    };
+    ids.iter().enumerate().map(key).collect()
+}
+
 impl ScorecardFinding {
     /// Returns the id of the signature. It changes until the finding is `reduced`.
     pub fn id(&self) -> String {

@@ -12,6 +12,6 @@ pub(crate) mod wording;
 
 pub use card::{
     CrashPointTable, Depth, Failovers, Omission, RemedyResult, SCORECARD_FILE, SCORECARD_SCHEMA,
-    Scorecard, ScorecardFinding,
+    Scorecard, ScorecardFinding, table_keys,
 };
 use deposed_analysis::validation::EntryResult;
