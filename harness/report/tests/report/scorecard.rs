@@ -5,7 +5,9 @@ use deposed_analysis::{FailOn, FindingSummary, Severity, Signature};
 use deposed_checkers::Guarantee::{self, Durability, Fencing, MutualExclusion, NoCrash};
 use deposed_checkers::Verdict;
 use deposed_core::FaultFamily;
-use deposed_report::scorecard::{CrashPointTable, Depth, Omission, Scorecard, ScorecardFinding};
+use deposed_report::scorecard::{
+    CrashPointTable, Depth, Omission, Scorecard, ScorecardFinding, table_keys,
+};
 use deposed_report::{HitRate, OutputFile};
 
 use crate::chromium::Chromium;
@@ -149,6 +151,18 @@ fn a_store_has_not_survived_faults_that_a_finding_may_need() {
     assert!(page.contains("no lost data under power loss (4);"), "{page}");
     let row = "| Two clients hold one lock | perhaps: see the findings | not challenged | perhaps: see the findings | not challenged |";
     assert!(page.contains(row), "{page}");
+}
+
+#[test]
+fn the_table_tells_apart_two_findings_that_share_an_id() {
+    let findings = [loss(), loss()];
+    let violated = |index: usize| EntryResult::Violated {
+        findings: [table_keys(&findings).remove(index)].into(),
+    };
+    let entries = [(Durability, PARTITIONS, violated(1)), (Durability, POWER_LOSS, violated(0))];
+    let page = file(&card(&entries, &findings).files(), "scorecard.md");
+    let cells = "finding [2](#finding-2) | **violated** finding [1](#finding-1) |";
+    assert!(page.contains(cells), "{page}");
 }
 
 #[test]
