@@ -79,6 +79,8 @@ pub(crate) struct Reduction {
     pub(crate) simplest: Option<usize>,
     /// Those later trials. The hit for which a configuration was chosen would bias its rate.
     pub(crate) repeats: HitRate,
+    /// The rate for reports. It is `repeats`, but if those have no hit it includes the hits that were never confirmed.
+    pub(crate) recurrences: HitRate,
     /// The trials without any of the settings.
     pub(crate) with_defaults: HitRate,
     /// Whether every simplification was tried.
@@ -111,9 +113,14 @@ impl Origin<'_> {
                 |trial: &&Answer<'_>| trial.hit == Some(false) && cuts.all().contains(trial.config);
             repeats.runs += trials.iter().filter(is_miss).count() as u32;
         }
+        let unconfirmed = if repeats.hits == 0 { rate(trials.iter()).hits } else { 0 };
         Reduction {
             simplest,
             repeats,
+            recurrences: HitRate {
+                hits: repeats.hits + unconfirmed,
+                runs: repeats.runs + unconfirmed,
+            },
             with_defaults: rate(trials.iter().filter(has_defaults)),
             is_complete: procedure.is_done && procedure.last() == simplest && repeats.hits > 0,
             next: missing.or(confirmation.clone()).map(|config| *config),
@@ -478,6 +485,9 @@ mod tests {
             );
             let missed = origin.reduce(&[Answer { config: &first, hit: Some(false) }]);
             assert_eq!(missed.repeats, HitRate { hits: 0, runs: 1 });
+            let once =
+                origin.reduce(&[true, false].map(|hit| Answer { config: &first, hit: Some(hit) }));
+            assert_eq!((once.simplest, once.recurrences), (None, HitRate { hits: 1, runs: 2 }));
         }
     }
 

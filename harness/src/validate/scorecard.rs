@@ -145,7 +145,7 @@ impl Scoring<'_> {
             families: finding.suspects().iter().map(|column| column.title().into()).collect(),
             settings: config.settings.clone(),
             reduced: reduction.is_complete,
-            repeats: reduction.repeats,
+            repeats: reduction.recurrences,
             with_defaults: reduction.with_defaults,
             remedy: remedy.map(|remedy| remedy.result()),
             report: Some(format!("{run}/report.html")),
