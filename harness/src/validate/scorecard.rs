@@ -45,14 +45,14 @@ impl Scoring<'_> {
         let plan = &self.manifest.plan;
         let groups = group(self.records, self.store);
         let findings = Vec::from_iter(groups.iter().map(|group| self.describe(group)));
-        let keys = scorecard::table_keys(&findings);
+        let ids = scorecard::table_ids(&findings);
         let trials =
-            self.records.iter().filter_map(|record| result(self.store, record, &groups, &keys));
+            self.records.iter().filter_map(|record| result(self.store, record, &groups, &ids));
         let trials = Vec::from_iter(trials);
         let mut judgement = Judgement::new(&self.scope(), &trials, interrupted);
-        for ((group, finding), key) in groups.iter().zip(&findings).zip(&keys) {
+        for ((group, finding), id) in groups.iter().zip(&findings).zip(&ids) {
             for (trial, columns) in group.possible_columns(finding.reduced) {
-                judgement.guarantees.suspect(key, &columns, trial);
+                judgement.guarantees.suspect(id, &columns, trial);
             }
         }
         let mut hosts = Vec::new();
@@ -531,13 +531,13 @@ fn result<'a>(
     store: &Store,
     record: &'a Record,
     groups: &[FindingGroup<'_>],
-    keys: &[String],
+    ids: &[String],
 ) -> Option<CheckedTrial<'a>> {
     let verdict = record.verdict()?;
     let run = record.checked_run()?;
     let id = |found: &FindingRecord| {
-        let own = groups.iter().zip(keys).find(|(group, _)| group.has(found));
-        own.map_or_else(|| found.signature.id(), |(_, key)| key.clone())
+        let own = groups.iter().zip(ids).find(|(group, _)| group.has(found));
+        own.map_or_else(|| found.signature.id(), |(_, id)| id.clone())
     };
     Some(CheckedTrial {
         number: record.number,

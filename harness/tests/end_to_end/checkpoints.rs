@@ -145,15 +145,17 @@ fn kill_once(
     (run, sandbox.json("results.json")["experiments"][0]["checkpoints"][0]["attempts"].clone())
 }
 
+/// A store that does not join while the file `locked` exists, which its procedure removes.
+const UNLOCKED_BY_OPERATOR: &str = "failover_time = '1s'
+    service.joined = { run = 'test ! -e {{ data }}/locked', within = '1h' }
+    recover.run = 'rm {{ data }}/locked'";
+
 #[test]
 fn a_procedure_that_is_due_does_not_wait_for_a_join() {
     let sandbox = Sandbox::new();
-    let description = "failover_time = '1s'
-        service.joined = { run = 'test ! -e {{ data }}/locked', within = '1h' }
-        recover.run = 'rm {{ data }}/locked'";
     // The procedure would fail on a node that is not yet up.
     let (run, attempts) =
-        kill_once(&sandbox, "sleep 3; touch locked", description, "--recovery-time 3s");
+        kill_once(&sandbox, "sleep 3; touch locked", UNLOCKED_BY_OPERATOR, "--recovery-time 3s");
     run.exits(0).prints(&["n1 is up, but has not joined", "needed an operator"]);
     assert_eq!(
         (&attempts[1]["after"], &attempts[1]["shortfalls"]),
@@ -164,13 +166,10 @@ fn a_procedure_that_is_due_does_not_wait_for_a_join() {
 #[test]
 fn a_procedure_does_not_forestall_a_store_that_recovers_by_itself() {
     let sandbox = Sandbox::new();
-    let description = "failover_time = '1s'
-        service.joined = { run = 'test ! -e {{ data }}/locked', within = '1h' }
-        recover.run = 'rm {{ data }}/locked'";
     let (run, attempts) = kill_once(
         &sandbox,
         "touch locked; (sleep 5; rm locked) & true",
-        description,
+        UNLOCKED_BY_OPERATOR,
         "--recovery-time 1h",
     );
     run.exits(0);

@@ -41,7 +41,7 @@ pub enum EntryResult {
     },
     /// A trial broke the guarantee.
     Violated {
-        /// The keys of the findings: their ids, with a number if several share one.
+        /// The ids of the findings, with a suffix if several share one.
         findings: BTreeSet<String>,
     },
     /// A trial could not judge the guarantee, through no failure of deposed's.

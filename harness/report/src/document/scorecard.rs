@@ -156,7 +156,7 @@ fn grid_entry(card: &Scorecard, entry: &EntryResult) -> Entry {
             (Some(Verdict::Unknown), format!("trial {}", numbers.join(", ")).into())
         }
         EntryResult::Violated { findings, .. } => {
-            let mut numbers = Vec::from_iter(findings.iter().filter_map(|key| card.number_of(key)));
+            let mut numbers = Vec::from_iter(findings.iter().filter_map(|id| card.number_of(id)));
             numbers.sort_unstable();
             let noun = ["", "finding", "findings"][numbers.len().min(2)];
             let links = numbers.iter().enumerate().fold(noun.into(), |text: Text, (i, number)| {

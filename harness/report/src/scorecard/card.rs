@@ -156,20 +156,17 @@ pub struct RemedyResult {
     pub price: Vec<Row>,
 }
 
-/// Returns the keys by which the table of guarantees refers to the findings: their ids, such as `dfab1849`.
+/// Returns the ids by which the table of guarantees refers to the findings, such as `dfab1849`.
 ///
 /// Findings with one symptom share an id until they are reduced, so the second is `dfab1849-2`.
-pub fn table_keys(findings: &[ScorecardFinding]) -> Vec<String> {
-    let ids = Vec::from_iter(findings.iter().map(ScorecardFinding::id));
-    let key = |(index, id): (usize, &String)| match ids[..index]
-        .iter()
-        .filter(|&own| own == id)
-        .count()
-    {
-        0 => id.clone(),
-        earlier => format!("{id}-{}", earlier + 1),
-    };
-    ids.iter().enumerate().map(key).collect()
+pub fn table_ids(findings: &[ScorecardFinding]) -> Vec<String> {
+    let mut ids = Vec::new();
+    for (index, finding) in findings.iter().enumerate() {
+        let id = finding.id();
+        let earlier = findings[..index].iter().filter(|other| other.id() == id).count();
+        ids.push(if earlier == 0 { id } else { format!("{id}-{}", earlier + 1) });
+    }
+    ids
 }
 
 impl ScorecardFinding {

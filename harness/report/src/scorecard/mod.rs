@@ -12,6 +12,6 @@ pub(crate) mod wording;
 
 pub use card::{
     CrashPointTable, Depth, Failovers, Omission, RemedyResult, SCORECARD_FILE, SCORECARD_SCHEMA,
-    Scorecard, ScorecardFinding, table_keys,
+    Scorecard, ScorecardFinding, table_ids,
 };
 use deposed_analysis::validation::EntryResult;

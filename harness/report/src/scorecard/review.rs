@@ -194,8 +194,8 @@ impl Scorecard {
     /// Says whether a guarantee was seen to break under a family of faults.
     fn seen(&self, guarantee: Guarantee, family: &str) -> String {
         // A finding that has not been reduced to one family is in the column of mixes.
-        let may_be_cause = |key: &String| {
-            let finding = self.number_of(key).map(|number| &self.findings[number - 1]);
+        let may_be_cause = |id: &String| {
+            let finding = self.number_of(id).map(|number| &self.findings[number - 1]);
             finding.is_some_and(|found| {
                 found.families.is_empty() || found.families.iter().any(|own| own == family)
             })

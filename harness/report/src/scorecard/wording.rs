@@ -177,9 +177,9 @@ impl Scorecard {
         [("Trials", trials), ("Faults", faults), ("Crash points", points)]
     }
 
-    /// Returns the number by which the page refers to the finding with one of the [`table_keys`](super::table_keys), from 1.
-    pub(crate) fn number_of(&self, key: &str) -> Option<usize> {
-        Some(super::table_keys(&self.findings).iter().position(|own| own == key)? + 1)
+    /// Returns the number by which the page refers to the finding with one of the [`table_ids`](super::table_ids), from 1.
+    pub(crate) fn number_of(&self, id: &str) -> Option<usize> {
+        Some(super::table_ids(&self.findings).iter().position(|own| own == id)? + 1)
     }
 }
 

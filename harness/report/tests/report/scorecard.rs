@@ -6,7 +6,7 @@ use deposed_checkers::Guarantee::{self, Durability, Fencing, MutualExclusion, No
 use deposed_checkers::Verdict;
 use deposed_core::FaultFamily;
 use deposed_report::scorecard::{
-    CrashPointTable, Depth, Omission, Scorecard, ScorecardFinding, table_keys,
+    CrashPointTable, Depth, Omission, Scorecard, ScorecardFinding, table_ids,
 };
 use deposed_report::{HitRate, OutputFile};
 
@@ -157,7 +157,7 @@ fn a_store_has_not_survived_faults_that_a_finding_may_need() {
 fn the_table_tells_apart_two_findings_that_share_an_id() {
     let findings = [loss(), loss()];
     let violated = |index: usize| EntryResult::Violated {
-        findings: [table_keys(&findings).remove(index)].into(),
+        findings: [table_ids(&findings).remove(index)].into(),
     };
     let entries = [(Durability, PARTITIONS, violated(1)), (Durability, POWER_LOSS, violated(0))];
     let page = file(&card(&entries, &findings).files(), "scorecard.md");
