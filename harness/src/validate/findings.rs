@@ -5,7 +5,7 @@
 //! also grants a lock twice under a partition, that must not disappear in the first report.
 //!
 //! So a finding is a [symptom](super::symptoms) together with the faults that it needs. Reduction trials show which those
-//! are. Until then, its *suspects* are the faults around its first occurrence that came before the others too.
+//! are. Until then, its *suspects* are the faults around its first occurrence that were around the others too.
 //!
 //! Every violation starts as a finding of its own. They are visited causes first, and each is merged into the first
 //! finding that [explains](FindingGroup::explains) it. That is done afresh after every trial, so a reduction can split
@@ -68,6 +68,13 @@ pub(crate) fn group<'a>(records: &'a [Record], store: &Store) -> Vec<FindingGrou
 
 fn columns_of(injections: &[&Injected]) -> BTreeSet<Column> {
     injections.iter().map(|injection| injection.column()).collect()
+}
+
+/// Returns the columns of which one may be enough for what followed some injections. A power loss that struck at a
+/// crash point is a power loss too, and might have done the same at another time.
+fn possible_columns_of(injections: &[&Injected]) -> BTreeSet<Column> {
+    let families = injections.iter().map(|injection| Column::Family(injection.family));
+    families.chain(columns_of(injections)).collect()
 }
 
 /// Returns the injections of a trial that can have caused one of its violations.
@@ -176,8 +183,14 @@ impl FindingGroup<'_> {
             // This would explain anything, so it counts only where it is known to show by itself.
             return self.workload() == other.workload() || other.suspects().is_empty();
         }
+        // Nearly every walk has had a kill long before. What has just destroyed state is the likelier cause.
+        let (own, around) = (self.suspect_injections(), other.suspect_injections());
+        let has_own_cause = around.iter().any(|injection| {
+            other.may_be_loss_from(injection.family)
+                && !own.iter().any(|suspect| are_alike(suspect, injection))
+        });
         // One of them is enough, since an unfinished reduction seems to need more than it does.
-        if self.has_suspect_among(&other.causes) {
+        if self.has_suspect_among(if has_own_cause { &around } else { &other.causes }) {
             return true;
         }
         // A harsher fault may stand in for one. A walk nearly always has some, so only those near the violation count.
@@ -260,20 +273,26 @@ impl<'a> FindingGroup<'a> {
     pub(super) fn possible_columns(&self, is_reduced: bool) -> Vec<(usize, BTreeSet<Column>)> {
         let mut by_trial = Vec::new();
         if !is_reduced {
-            by_trial.push((self.key.trial, self.columns()));
+            by_trial.push((self.key.trial, possible_columns_of(&self.causes)));
         }
-        for (record, violation) in self.later_occurrences() {
-            let is_explained = is_reduced && self.has_causes_among(&causes_in(record, violation));
-            if !is_explained && let Some(played) = record.played() {
-                by_trial.push((record.number, columns_of(&played.suspects(violation))));
+        for (record, violation) in self.other_occurrences() {
+            let Some(nearby) = record.played().map(|played| played.suspects(violation)) else {
+                continue;
+            };
+            if !(is_reduced && self.has_causes_among(&causes_in(record, violation), &nearby)) {
+                by_trial.push((record.number, possible_columns_of(&nearby)));
             }
         }
         by_trial
     }
 
-    /// Whether each injection that it needs is like one of these.
-    fn has_causes_among(&self, injections: &[&Injected]) -> bool {
-        self.causes.iter().all(|own| injections.iter().any(|other| are_alike(own, other)))
+    /// Whether each injection that it needs has its like among the `earlier` ones, and one at least among those `nearby`.
+    fn has_causes_among(&self, earlier: &[&Injected], nearby: &[&Injected]) -> bool {
+        let is_among = |own: &Injected, others: &[&Injected]| {
+            others.iter().any(|other| are_alike(own, other) && own.column() == other.column())
+        };
+        self.causes.iter().all(|own| is_among(own, earlier))
+            && (self.causes.is_empty() || self.causes.iter().any(|own| is_among(own, nearby)))
     }
 
     pub(crate) fn key(&self) -> FindingKey {
@@ -334,7 +353,7 @@ impl<'a> FindingGroup<'a> {
         self.suspects_shared_with(self.later_occurrences())
     }
 
-    /// The injections around its first occurrence that also preceded some others. One that shares none is passed over.
+    /// The injections around its first occurrence that were also around some others. One that shares none is passed over.
     pub(super) fn suspects_shared_with<'r>(
         &self,
         others: impl Iterator<Item = (&'r Record, &'r FindingRecord)>,
@@ -342,14 +361,12 @@ impl<'a> FindingGroup<'a> {
         let mut suspects =
             self.first.played().map(|played| played.suspects(self.main)).unwrap_or_default();
         for (record, violation) in others {
-            // A long walk has had nearly every fault, so those around the violation say more.
+            // A long walk has had nearly every fault, so only those around the violation say anything.
             let nearby =
                 record.played().map(|played| played.suspects(violation)).unwrap_or_default();
-            for causes in [causes_in(record, violation), nearby] {
-                let is_shared = |own: &&Injected| causes.iter().any(|other| are_alike(own, other));
-                if suspects.iter().any(is_shared) {
-                    suspects.retain(is_shared);
-                }
+            let is_shared = |own: &&Injected| nearby.iter().any(|other| are_alike(own, other));
+            if suspects.iter().any(is_shared) {
+                suspects.retain(is_shared);
             }
         }
         suspects
@@ -369,9 +386,14 @@ impl<'a> FindingGroup<'a> {
     pub(super) fn later_occurrences(
         &self,
     ) -> impl Iterator<Item = (&'a Record, &'a FindingRecord)> {
+        self.other_occurrences().filter(|(record, _)| !is_reduction(record))
+    }
+
+    /// The same with the reduction trials of other findings, which repeat their faults and so would distort a count.
+    fn other_occurrences(&self) -> impl Iterator<Item = (&'a Record, &'a FindingRecord)> {
         self.occurrences.iter().copied().filter(|(record, violation)| {
             record.number != self.key.trial
-                && !is_reduction(record)
+                && !self.is_reduced_in(record)
                 && self.main.signature.has_symptom_of(&violation.signature)
         })
     }

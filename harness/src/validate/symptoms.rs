@@ -86,12 +86,21 @@ impl FindingGroup<'_> {
     /// a write that is repeated under partitions is repeated after a crash too. But a crash also
     /// destroys state, which is a cause of its own for anything that may be a loss.
     pub(super) fn is_met_by(&self, need: Column, faults: &BTreeSet<Column>) -> bool {
-        let may_be_loss = !self.is_exact || self.guarantee() == Durability;
+        let may_be_loss = self.may_be_loss();
         let includes = |fault: Column| match (Harshness::of(fault), Harshness::of(need)) {
             (Some(fault), Some(need)) => fault > need && (fault < Harshness::Crash || !may_be_loss),
             _ => false,
         };
         faults.iter().any(|&fault| fault == need || includes(fault))
+    }
+
+    /// Whether this symptom may be a loss of state, and a family of faults does more to that than a crash.
+    pub(super) fn may_be_loss_from(&self, family: FaultFamily) -> bool {
+        self.may_be_loss() && Harshness::of(Column::Family(family)) == Some(Harshness::CrashAndMore)
+    }
+
+    fn may_be_loss(&self) -> bool {
+        !self.is_exact || self.guarantee() == Durability
     }
 
     fn guarantee(&self) -> Guarantee {

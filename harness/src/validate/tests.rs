@@ -32,7 +32,9 @@ use super::search::Search;
 use super::store::Store;
 use crate::Registry;
 use crate::campaign::TrialConfig;
-use crate::campaign::trial::{End, Focus, Goal, Outcome, Purpose, Record, Topic, Trial};
+use crate::campaign::trial::{
+    End, FindingKey, Focus, Goal, Outcome, Purpose, Record, Topic, Trial,
+};
 use crate::plan::{self, Consent, Plan, Test};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -1290,6 +1292,81 @@ fn a_reduction_does_not_clear_the_faults_of_a_sighting_that_it_does_not_explain(
     crash(later.outcome.as_mut().unwrap(), &|injection| injection == pause);
     records.push(later);
     assert_eq!(under_pauses(&records), "in doubt");
+}
+
+/// Returns a walk whose experiments have only some proven faults, followed by a stale read.
+/// Each fault is given by its family, and by whether it struck at a crash point.
+fn stale_read_after(number: usize, experiments: &[&[(FaultFamily, bool)]]) -> Record {
+    let is_long = |record: &&Record| {
+        let length = record.checked_run().map_or(0, |run| run.experiments.len());
+        record.trial.purpose == Purpose::Walk && length >= experiments.len()
+    };
+    let mut record = Record { number, ..healthy(0).iter().find(is_long).unwrap().clone() };
+    let outcome = record.outcome.as_mut().unwrap();
+    let proven = || healthy(0).iter().flat_map(applied).filter(|own| own.effect == Effect::Proven);
+    let hit = proven().find_map(|own| own.hit.clone());
+    let mut injections = Vec::new();
+    for (played, faults) in outcome.run.experiments.iter().zip(experiments) {
+        for &(family, is_at_crash_point) in *faults {
+            let like = proven().find(|own| own.family == family).unwrap();
+            injections.push(Injected {
+                place: Place { experiment: played.experiment, ..like.place },
+                begin_ms: played.began_ns / 1_000_000 + injections.len() as u64,
+                hit: hit.clone().filter(|_| is_at_crash_point),
+                ..like.clone()
+            });
+        }
+    }
+    let last = injections.last().unwrap().clone();
+    outcome.run.injections = injections;
+    violate(outcome, "stale-read", |injection| *injection == last);
+    record
+}
+
+#[test]
+fn a_fault_at_a_crash_point_puts_its_family_in_doubt_until_the_finding_is_reduced() {
+    use FaultFamily::{Crash, PowerLoss};
+    let under_power_loss = |records: &[Record]| {
+        let table = scorecard(records).judgement.guarantees;
+        table.entry(Guarantee::LinearizableReads, PowerLoss.title()).unwrap().label()
+    };
+    let mut records = healthy(0).to_vec();
+    assert_eq!(under_power_loss(&records), "held");
+    records.push(stale_read_after(records.len() + 1, &[&[(Crash, false), (PowerLoss, true)]]));
+    assert_eq!(under_power_loss(&records), "in doubt");
+}
+
+#[test]
+fn a_kill_long_before_a_sighting_says_little_about_its_cause() {
+    use FaultFamily::{Clock, Crash, Damage, PowerLoss};
+    let families_with = |last: FaultFamily| {
+        let first = stale_read_after(1, &[&[(Crash, false), (PowerLoss, false)]]);
+        let later = stale_read_after(2, &[&[(Crash, false)], &[(last, false)]]);
+        let findings = scorecard(&[first, later]).findings.into_iter();
+        BTreeSet::from_iter(findings.map(|finding| Vec::from_iter(finding.families).join(", ")))
+    };
+    // It does not clear the power loss, and does not hide that a damaged file may be a second cause.
+    assert_eq!(families_with(Clock), ["crashes, power loss".into()].into());
+    assert_eq!(families_with(Damage), ["crashes, power loss".into(), "damaged data".into()].into());
+}
+
+#[test]
+fn a_reduction_to_a_kill_does_not_clear_the_faults_that_came_long_after_one() {
+    use FaultFamily::{Clock, Crash};
+    let mut records = simulate(0, |_, outcome| {
+        violate(outcome, "stale-read", |own| own.family == Crash && own.hit.is_none());
+    });
+    let doubts = |records: &[Record]| {
+        let [finding] = &findings_of(records)[..] else { panic!("expected one finding") };
+        finding.possible_columns(true)
+    };
+    assert_eq!(doubts(&records), []);
+    let number = records.len() + 1;
+    let mut later = stale_read_after(number, &[&[(Crash, false)], &[(Clock, false)]]);
+    // Nor does it matter what the trial was for.
+    later.trial.purpose = Purpose::Reduction { finding: FindingKey { trial: 0, position: 0 } };
+    records.push(later);
+    assert_eq!(doubts(&records), [(number, [Column::Family(Clock)].into())]);
 }
 
 #[test]

@@ -168,14 +168,15 @@ impl GuaranteeTable {
         self.rows[row].entries[column].merge(outcome);
     }
 
-    /// Withdraws "held" from the guarantees that a finding breaks, in the columns of the faults that
-    /// may be enough for it.
+    /// Puts the guarantees that a finding breaks in doubt, in the columns of the faults that may be enough for it.
     pub fn suspect(&mut self, finding: &str, columns: &BTreeSet<Column>, trial: usize) {
         let has_it = |entry: &EntryResult| matches!(entry, EntryResult::Violated { findings } if findings.contains(finding));
         for row in self.rows.iter_mut().filter(|row| row.entries.iter().any(has_it)) {
             for (title, entry) in self.families.iter().zip(&mut row.entries) {
                 let is_suspect = columns.iter().any(|column| column.title() == title);
-                if is_suspect && matches!(entry, EntryResult::Held { .. }) {
+                let is_clear =
+                    matches!(entry, EntryResult::Held { .. } | EntryResult::NotChallenged { .. });
+                if is_suspect && is_clear {
                     *entry = EntryResult::InDoubt { trials: [trial].into() };
                 }
             }
