@@ -104,8 +104,10 @@ impl Scorecard {
         }
         let start = if violations().any(|finding| finding.families.is_empty()) {
             "Apart from what breaks without any fault, no"
-        } else if self.waived_and_broken().next().is_some() || !self.waived_anomalies.is_empty() {
+        } else if self.waived_and_broken().next().is_some() {
             "Apart from what is waived, no"
+        } else if !self.waived_anomalies.is_empty() {
+            "Apart from what is not judged, no"
         } else {
             "No"
         };
