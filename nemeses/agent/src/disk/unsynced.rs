@@ -96,13 +96,14 @@ fn ages(before: &fs::Metadata, survivor: Option<&fs::Metadata>, cut: SystemTime)
     unsynced.or(Some(format!(" ({written})")))
 }
 
-/// Joins the first of some [losses](Inventory::losses) into a clause that begins with a comma.
+/// Joins the first of some [losses](Inventory::losses) into a clause that begins with a comma. It says what it
+/// leaves out, since a reader would take a preallocated log that is not named for intact.
 pub(super) fn summarize(losses: &[String]) -> String {
-    let named: String = losses.iter().take(NAMED_MAX).flat_map(|loss| [", ", loss]).collect();
-    match losses.len().saturating_sub(NAMED_MAX) {
-        0 => named,
-        more => format!("{named}, and {more} more lost data"),
+    let mut named: String = losses.iter().take(NAMED_MAX).flat_map(|loss| [", ", loss]).collect();
+    if losses.len() > NAMED_MAX {
+        named += &format!(", and {} more lost data", losses.len() - NAMED_MAX);
     }
+    named + "; what was lost inside a file of unchanged length is not listed"
 }
 
 /// Returns the least number up to `most` that is enough, or `most`.
@@ -161,7 +162,8 @@ mod tests {
         // No file is older than this cut, so none has an age.
         assert_eq!(
             summarize(&before.losses(&Inventory::of(dir.path()), SystemTime::UNIX_EPOCH)),
-            ", gone (5 bytes) is gone, replaced is the file that it had replaced, sub/cut lost 3 of 5 bytes"
+            ", gone (5 bytes) is gone, replaced is the file that it had replaced, sub/cut lost 3 of 5 bytes; \
+             what was lost inside a file of unchanged length is not listed"
         );
     }
 
