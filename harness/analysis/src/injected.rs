@@ -84,6 +84,12 @@ impl Injected {
         Column::of(self.family, self.hit.is_some())
     }
 
+    /// Returns the columns that may be to blame for its effects. A power loss that struck at a crash point is a
+    /// power loss too, and might have done the same at another time.
+    pub const fn possible_columns(&self) -> [Column; 2] {
+        [self.column(), Column::Family(self.family)]
+    }
+
     /// Returns every column that counts its challenges: its own, and that of mixes if it overlapped.
     pub fn columns(&self) -> impl Iterator<Item = Column> + use<> {
         [self.column()].into_iter().chain(self.overlapped.then_some(Column::Mixes))

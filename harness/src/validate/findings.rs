@@ -70,11 +70,8 @@ fn columns_of(injections: &[&Injected]) -> BTreeSet<Column> {
     injections.iter().map(|injection| injection.column()).collect()
 }
 
-/// Returns the columns of which one may be enough for what followed some injections. A power loss that struck at a
-/// crash point is a power loss too, and might have done the same at another time.
 fn possible_columns_of(injections: &[&Injected]) -> BTreeSet<Column> {
-    let families = injections.iter().map(|injection| Column::Family(injection.family));
-    families.chain(columns_of(injections)).collect()
+    injections.iter().flat_map(|injection| injection.possible_columns()).collect()
 }
 
 /// Returns the injections of a trial that can have caused one of its violations.

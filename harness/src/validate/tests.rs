@@ -1337,6 +1337,19 @@ fn a_fault_at_a_crash_point_puts_its_family_in_doubt_until_the_finding_is_reduce
 }
 
 #[test]
+fn sightings_share_a_power_loss_although_one_had_it_at_a_crash_point() {
+    use FaultFamily::{Crash, PowerLoss};
+    let records = [(1, false), (2, true)].map(|(number, is_at_crash_point)| {
+        stale_read_after(number, &[&[(Crash, false), (PowerLoss, is_at_crash_point)]])
+    });
+    let card = scorecard(&records);
+    assert_eq!(card.findings.len(), 1);
+    let under_crashes =
+        card.judgement.guarantees.entry(Guarantee::LinearizableReads, Crash.title());
+    assert_eq!(under_crashes.unwrap().label(), "in doubt");
+}
+
+#[test]
 fn a_kill_long_before_a_sighting_says_little_about_its_cause() {
     use FaultFamily::{Clock, Crash, Damage, PowerLoss};
     let families_with = |last: FaultFamily| {

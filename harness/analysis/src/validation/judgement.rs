@@ -276,14 +276,21 @@ fn record_violations(table: &mut GuaranteeTable, trials: &[CheckedTrial<'_>]) {
         for GuaranteeResult { guarantee, status } in &trial.run.guarantees {
             let GuaranteeStatus::Violated { anomalies } = status else { continue };
             for (found, id) in trial.among(anomalies).filter(|(found, _)| found.is_violation()) {
-                let causes = trial.columns_of(|injection| injection.precedes(found));
+                let causes = trial.run.applied().filter(|injection| injection.precedes(found));
+                let causes = Vec::from_iter(causes);
                 sightings.entry((*guarantee, id)).or_default().push(causes);
             }
         }
     }
     for ((guarantee, id), causes) in sightings {
-        let shared = causes.iter().cloned().reduce(|a, b| &a & &b).filter(|all| !all.is_empty());
-        for column in causes.iter().chain(&shared).map(column_of) {
+        let columns = causes.iter().map(|own| own.iter().map(|cause| cause.column()).collect());
+        let columns: Vec<BTreeSet<Column>> = columns.collect();
+        let is_shared = |column: &Column| {
+            let has_it = |cause: &&Injected| cause.possible_columns().contains(column);
+            causes.iter().all(|own| own.iter().any(has_it))
+        };
+        let shared = BTreeSet::from_iter(columns.iter().flatten().copied().filter(is_shared));
+        for column in columns.iter().chain((!shared.is_empty()).then_some(&shared)).map(column_of) {
             table.record(
                 guarantee,
                 column,
