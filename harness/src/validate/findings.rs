@@ -283,7 +283,7 @@ impl<'a> FindingGroup<'a> {
         by_trial
     }
 
-    /// Whether each injection that it needs has its like among the `earlier` ones, and one at least among those `nearby`.
+    /// Whether all the faults that it needs came `earlier` than a sighting, and at least one of them `nearby`.
     fn has_causes_among(&self, earlier: &[&Injected], nearby: &[&Injected]) -> bool {
         let is_among = |own: &Injected, others: &[&Injected]| {
             others.iter().any(|other| are_alike(own, other) && own.column() == other.column())
@@ -386,7 +386,8 @@ impl<'a> FindingGroup<'a> {
         self.other_occurrences().filter(|(record, _)| !is_reduction(record))
     }
 
-    /// The same with the reduction trials of other findings, which repeat their faults and so would distort a count.
+    /// The later occurrences, and those in the reduction trials of other findings. Such trials repeat the same
+    /// faults, so they can raise a doubt but would distort a count.
     fn other_occurrences(&self) -> impl Iterator<Item = (&'a Record, &'a FindingRecord)> {
         self.occurrences.iter().copied().filter(|(record, violation)| {
             record.number != self.key.trial
