@@ -266,13 +266,15 @@ impl<'a> FindingGroup<'a> {
     /// The families of which nobody knows whether one is enough for its symptom, each with the trial that suggests it.
     ///
     /// A complete reduction shows what it needs, and so explains the later occurrences that came after such faults. Any
-    /// other was merged on a guess, and may be a second defect with the same symptom.
+    /// other was merged on a guess, and may be a second defect, with the same symptom or another.
     pub(super) fn possible_columns(&self, is_reduced: bool) -> Vec<(usize, BTreeSet<Column>)> {
-        let mut by_trial = Vec::new();
-        if !is_reduced {
-            by_trial.push((self.key.trial, possible_columns_of(&self.causes)));
-        }
-        for (record, violation) in self.other_occurrences() {
+        let own = if is_reduced { BTreeSet::new() } else { possible_columns_of(&self.causes) };
+        let mut by_trial = vec![(self.key.trial, own)];
+        for &(record, violation) in &self.occurrences {
+            let is_own_trial = record.number == self.key.trial || self.is_reduced_in(record);
+            if is_own_trial && self.has_main_symptom(violation) {
+                continue;
+            }
             let Some(nearby) = record.played().map(|played| played.suspects(violation)) else {
                 continue;
             };
@@ -379,21 +381,20 @@ impl<'a> FindingGroup<'a> {
         self.occurrences.iter().any(|(_, own)| std::ptr::eq(*own, violation))
     }
 
-    /// The other trials of the search that had its main symptom, each with that violation.
+    /// The other trials of the search that had its main symptom, each with that violation. Reduction trials repeat the
+    /// same faults, so they would distort a count.
     pub(super) fn later_occurrences(
         &self,
     ) -> impl Iterator<Item = (&'a Record, &'a FindingRecord)> {
-        self.other_occurrences().filter(|(record, _)| !is_reduction(record))
-    }
-
-    /// The later occurrences, and those in the reduction trials of other findings. Such trials repeat the same
-    /// faults, so they can raise a doubt but would distort a count.
-    fn other_occurrences(&self) -> impl Iterator<Item = (&'a Record, &'a FindingRecord)> {
         self.occurrences.iter().copied().filter(|(record, violation)| {
             record.number != self.key.trial
-                && !self.is_reduced_in(record)
-                && self.main.signature.has_symptom_of(&violation.signature)
+                && !is_reduction(record)
+                && self.has_main_symptom(violation)
         })
+    }
+
+    fn has_main_symptom(&self, violation: &FindingRecord) -> bool {
+        self.main.signature.has_symptom_of(&violation.signature)
     }
 
     /// The number of trials that showed it without being meant to.

@@ -1371,7 +1371,8 @@ fn a_reduction_to_a_kill_does_not_clear_the_faults_that_came_long_after_one() {
     });
     let doubts = |records: &[Record]| {
         let [finding] = &findings_of(records)[..] else { panic!("expected one finding") };
-        finding.possible_columns(true)
+        let by_trial = finding.possible_columns(true).into_iter();
+        Vec::from_iter(by_trial.filter(|(_, columns)| !columns.is_empty()))
     };
     assert_eq!(doubts(&records), []);
     let number = records.len() + 1;
@@ -1380,6 +1381,29 @@ fn a_reduction_to_a_kill_does_not_clear_the_faults_that_came_long_after_one() {
     later.trial.purpose = Purpose::Reduction { finding: FindingKey { trial: 0, position: 0 } };
     records.push(later);
     assert_eq!(doubts(&records), [(number, [Column::Family(Clock)].into())]);
+}
+
+#[test]
+fn a_sighting_with_another_symptom_puts_its_own_faults_in_doubt() {
+    use FaultFamily::{Crash, Pause};
+    let losing = |anomaly, mut record: Record| {
+        let outcome = record.outcome.as_mut().unwrap();
+        let last = outcome.run.injections.last().unwrap().clone();
+        violate(outcome, anomaly, |injection| *injection == last);
+        record
+    };
+    let mut records = healthy(0).to_vec();
+    let number = records.len() + 1;
+    records.push(losing("lost-write", stale_read_after(number, &[&[(Crash, false)]])));
+    let under_pauses = |records: &[Record]| {
+        let card = scorecard(records);
+        assert_eq!(card.findings.len(), 1);
+        card.judgement.guarantees.entry(Guarantee::Durability, Pause.title()).unwrap().label()
+    };
+    assert_eq!(under_pauses(&records), "held");
+    let later = stale_read_after(number + 1, &[&[(Crash, false), (Pause, false)]]);
+    records.push(losing("lost-element", later));
+    assert_eq!(under_pauses(&records), "in doubt");
 }
 
 #[test]

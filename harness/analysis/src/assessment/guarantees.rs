@@ -102,6 +102,14 @@ fn violates(finding: &Finding<'_>, guarantee: Guarantee) -> bool {
     finding.status == Status::Violation && finding.guarantees.contains(&guarantee)
 }
 
+/// Returns whether a violation of one guarantee may be a violation of another that no checker has seen.
+///
+/// Of two replicas that disagree, one may lack an acknowledged write. Clients notice that only if they happen to read
+/// that key from that replica, as they will once it leads.
+pub(crate) fn may_also_break(broken: Guarantee, other: Guarantee) -> bool {
+    (broken, other) == (Guarantee::Convergence, Guarantee::Durability)
+}
+
 /// Returns the kinds of some findings, each once, in the order of the findings.
 fn anomaly_kinds(
     assessment: &Assessment<'_>,
@@ -125,6 +133,10 @@ fn obstacle(assessment: &Assessment<'_>, guarantee: Guarantee) -> Option<Gap> {
     }
     if assessment.run.checks.is_empty() {
         return Some(Gap::new("no checker ran"));
+    }
+    let is_broken = |broken| assessment.findings.iter().any(|finding| violates(finding, broken));
+    if Guarantee::ALL.into_iter().any(|own| may_also_break(own, guarantee) && is_broken(own)) {
+        return Some(Gap::new("the replicas disagree, so one may lack an acknowledged write"));
     }
     for check in checks_of(assessment, guarantee) {
         if let Some(part) = check.undecided.first() {
@@ -265,6 +277,15 @@ mod tests {
         };
         assert_eq!(check(&[], false), ["not challenged", "violated", "violated"]);
         assert_eq!(check(&[], true), ["not tested", "violated", "violated"]);
+    }
+
+    #[test]
+    fn writes_are_not_known_to_survive_on_replicas_that_disagree() {
+        let plan = plan(&[Guarantee::Durability], &[]);
+        let script = "ok-write:n1 kill:n1 heal:n1 ok-write:n1 ok:n1 final: ok-write:n1 ok:n1";
+        let durability = |analysis| results(&plan, script, vec![analysis]).1;
+        assert_eq!(durability(silent()), ["held"]);
+        assert_eq!(durability(finding(AnomalyKind::DigestMismatch)), ["not tested"]);
     }
 
     #[test]

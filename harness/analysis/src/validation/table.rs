@@ -6,7 +6,7 @@ use deposed_checkers::Guarantee;
 use deposed_core::Instrument;
 use serde::{Deserialize, Serialize};
 
-use crate::assessment::{NOT_PROMISED, missing_instrument};
+use crate::assessment::{NOT_PROMISED, may_also_break, missing_instrument};
 use crate::column::Column;
 
 /// The outcome for each guarantee under each family of faults.
@@ -168,12 +168,22 @@ impl GuaranteeTable {
         self.rows[row].entries[column].merge(outcome);
     }
 
-    /// Puts the guarantees that a finding breaks in doubt, in the columns of the faults that may be enough for it.
+    /// Puts the guarantees that a finding [may break](may_also_break) in doubt, under the faults that it is known to
+    /// follow and in the `columns` of those that may be enough for it.
     pub fn suspect(&mut self, finding: &str, columns: &BTreeSet<Column>, trial: usize) {
-        let has_it = |entry: &EntryResult| matches!(entry, EntryResult::Violated { findings } if findings.contains(finding));
-        for row in self.rows.iter_mut().filter(|row| row.entries.iter().any(has_it)) {
-            for (title, entry) in self.families.iter().zip(&mut row.entries) {
-                let is_suspect = columns.iter().any(|column| column.title() == title);
+        let mut suspects = BTreeSet::new();
+        for (broken, title, entry) in self.entries() {
+            if matches!(entry, EntryResult::Violated { findings } if findings.contains(finding)) {
+                for title in columns.iter().map(|column| column.title()).chain([title]) {
+                    suspects.insert((broken, title.to_owned()));
+                }
+            }
+        }
+        for Row { guarantee, entries } in &mut self.rows {
+            for (title, entry) in self.families.iter().zip(entries) {
+                let is_suspect = suspects.iter().any(|(broken, own)| {
+                    own == title && (broken == guarantee || may_also_break(*broken, *guarantee))
+                });
                 let is_clear =
                     matches!(entry, EntryResult::Held { .. } | EntryResult::NotChallenged { .. });
                 if is_suspect && is_clear {

@@ -391,6 +391,21 @@ fn nothing_has_held_under_a_fault_that_an_unreduced_finding_may_need() {
 }
 
 #[test]
+fn writes_are_not_known_to_survive_the_faults_that_make_replicas_disagree() {
+    use deposed_checkers::Guarantee::{Convergence, Durability};
+    let columns = [FaultFamily::Pause, FaultFamily::Crash, FaultFamily::Damage].map(Column::Family);
+    let [_, crashes, damage] = columns;
+    let mut table = super::GuaranteeTable::new(columns);
+    for column in columns {
+        table.record(Durability, column, EntryResult::Held { trials: 1, challenges: [].into() });
+    }
+    table.record(Convergence, damage, EntryResult::Violated { findings: ["a1".into()].into() });
+    table.suspect("a1", &[crashes].into(), 7);
+    let labels = columns.map(|column| table.entry(Durability, column.title()).unwrap().label());
+    assert_eq!(labels, ["held", "in doubt", "in doubt"]);
+}
+
+#[test]
 fn a_fault_that_came_after_a_violation_is_not_blamed_for_it() {
     let mut violated = trial(Durability, News::Violated, &[Partition, Crash]);
     violated.run.findings[0].observed_ms = Some(500);
