@@ -1386,23 +1386,29 @@ fn a_reduction_to_a_kill_does_not_clear_the_faults_that_came_long_after_one() {
 #[test]
 fn a_sighting_with_another_symptom_puts_its_own_faults_in_doubt() {
     use FaultFamily::{Crash, Pause};
-    let losing = |anomaly, mut record: Record| {
+    let in_register = |anomaly, mut record: Record| {
+        record.trial.config.workloads = vec!["register".into()];
         let outcome = record.outcome.as_mut().unwrap();
         let last = outcome.run.injections.last().unwrap().clone();
-        violate(outcome, anomaly, |injection| *injection == last);
+        outcome.run.findings.clear();
+        violate_in((&record.trial, outcome), "register", anomaly, |own| *own == last);
         record
     };
     let mut records = healthy(0).to_vec();
     let number = records.len() + 1;
-    records.push(losing("lost-write", stale_read_after(number, &[&[(Crash, false)]])));
+    records.push(in_register("lost-acked-write", stale_read_after(number, &[&[(Crash, false)]])));
     let under_pauses = |records: &[Record]| {
         let card = scorecard(records);
         assert_eq!(card.findings.len(), 1);
-        card.judgement.guarantees.entry(Guarantee::Durability, Pause.title()).unwrap().label()
+        card.judgement
+            .guarantees
+            .entry(Guarantee::LinearizableReads, Pause.title())
+            .unwrap()
+            .label()
     };
     assert_eq!(under_pauses(&records), "held");
     let later = stale_read_after(number + 1, &[&[(Crash, false), (Pause, false)]]);
-    records.push(losing("lost-element", later));
+    records.push(in_register("stale-read", later));
     assert_eq!(under_pauses(&records), "in doubt");
 }
 
