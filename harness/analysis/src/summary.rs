@@ -1,6 +1,6 @@
 //! The summary of a run, from which suites, validations, reductions and repetitions work.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_checkers::{Guarantee, Verdict};
 use deposed_core::scenario::ExperimentRecord;
@@ -51,6 +51,9 @@ pub struct RunSummary {
     /// Its stalls of progress that may not be the store's doing, each as a clause.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stalls: Vec<String>,
+    /// The kinds of stall, such as `no-progress`, that are no violations only because it had no second one.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub single_stalls: BTreeSet<String>,
     /// The experiments that it began, in order.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub experiments: Vec<ExperimentRecord>,
@@ -74,6 +77,21 @@ pub struct RunSummary {
     pub figures: BTreeMap<Figure, f64>,
 }
 
+/// Returns the kinds of a run's single stalls. One at a time when progress was not promised is not among the unjudged.
+fn single_stalls(results: &Results) -> BTreeSet<String> {
+    let mut kinds = BTreeSet::new();
+    for (subject, stall) in results.recovery.stalls() {
+        let is_its_gap = |gap: &Gap| {
+            (gap.guarantee, gap.at_ms)
+                == (Some(Guarantee::Progress), Some(stall.from_ns / 1_000_000))
+        };
+        if stall.doubt == Some(Doubt::Once) && results.unjudged.iter().any(is_its_gap) {
+            kinds.insert(subject.stall_kind().to_string());
+        }
+    }
+    kinds
+}
+
 impl RunSummary {
     /// Summarizes the results of a run.
     pub fn of(results: &Results) -> Self {
@@ -94,6 +112,7 @@ impl RunSummary {
             gaps: results.gaps.clone(),
             unjudged: results.unjudged.clone(),
             stalls: stalls.map(Stall::describe).collect(),
+            single_stalls: single_stalls(results),
             experiments: experiments_begun(&results.experiments, &results.injections),
             injections: results.injections.clone(),
             unsupported: results.unsupported.clone(),

@@ -1,6 +1,6 @@
 //! The parts of a plan that a search varies, and their simpler forms.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use deposed_core::FaultPlan;
@@ -26,6 +26,9 @@ pub(crate) struct TrialConfig {
     pub(crate) op_timeout: Option<Duration>,
     #[serde(with = "humantime_serde")]
     pub(crate) time: Duration,
+    /// See [`Plan::earlier_stalls`](deposed_core::plan::Plan::earlier_stalls).
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) earlier_stalls: BTreeSet<String>,
 }
 
 impl TrialConfig {

@@ -112,6 +112,7 @@ impl<'a> Remedy<'a> {
             concurrency: 0,
             rate: None,
             op_timeout: None,
+            earlier_stalls: Default::default(),
             time: PRICE_TIME,
         };
         // Stress values would distort the price, so only the options of the protection are taken over.

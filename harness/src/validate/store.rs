@@ -293,6 +293,7 @@ impl Store {
             .retain(|one| workloads().any(|workload| workload.can_check(one)));
         (plan.load.concurrency, plan.load.rate) = (config.concurrency, config.rate);
         (plan.limits.time, plan.fail_fast) = (config.time, true);
+        plan.earlier_stalls.clone_from(&config.earlier_stalls);
         // Many trials have faults that cause no failover. The scorecard shows which ones did.
         plan.required.failovers = Some(0);
         plan

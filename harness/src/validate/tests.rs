@@ -1698,6 +1698,9 @@ fn with_gaps(
                 let gap = Gap::new("late").of(guarantee).caused_by(cause).at(began_ns);
                 outcome.run.gaps.push(Gap { impact: Impact::Operations, ..gap });
             }
+            if gaps.iter().any(|&(_, guarantee)| guarantee == Guarantee::Progress) {
+                outcome.run.single_stalls.insert("no-progress".into());
+            }
             outcome.run.unjudged = outcome.run.gaps.clone();
             outcome.end = end.clone();
         } else if matches!(trial.purpose, Purpose::Replay { .. }) {
@@ -1720,6 +1723,18 @@ fn an_oddity_is_played_again_and_then_leaves_no_doubt() {
     plan::validate(plan, &registry, Consent::default()).unwrap();
     let judgement = scorecard(&records).judgement;
     assert_eq!((judgement.doubts.len(), judgement.seen_once[0].once_in), (0, Some(4)));
+}
+
+#[test]
+fn only_the_replay_of_a_single_stall_is_told_of_it() {
+    let end = End::Checked { verdict: Verdict::Valid };
+    let (records, replays) = with_gaps(&[(1, Guarantee::Progress)], GapCause::Store, &end);
+    assert!(!replays.is_empty());
+    let base = Plan { cluster: test_of("toy").plan.cluster, ..Plan::new("toy", 1) };
+    for record in &records {
+        let plan = TOY_STORE.plan(&record.trial.config, &base, 1);
+        assert_eq!(plan.earlier_stalls.contains("no-progress"), record.replay_of().is_some());
+    }
 }
 
 #[test]

@@ -24,10 +24,14 @@ impl Checker for Violations {
         let mut anomalies = Vec::new();
         for (subject, stall) in violations() {
             let times = violations().filter(|(other, _)| *other == subject).count();
+            let recurrence = match times {
+                1 => "This has also happened in an earlier run".to_owned(),
+                _ => format!("This happened {times} times in the run"),
+            };
             let Stall { summary, mut sentences, witness, .. } = stall.clone();
             sentences.push(format!(
                 "No fault began or ended meanwhile, the machines were not starved, and the store is \
-                 allowed {} s. This happened {times} times in the run.",
+                 allowed {} s. {recurrence}.",
                 self.bound.as_secs()
             ));
             anomalies.push(Anomaly::new(subject.stall_kind(), summary, sentences, witness));

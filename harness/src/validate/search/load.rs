@@ -56,6 +56,7 @@ impl Search<'_> {
             concurrency: (CLIENTS_ALONE * workloads.len()).next_multiple_of(cluster.nodes),
             rate: None,
             op_timeout: None,
+            earlier_stalls: Default::default(),
             time: (estimate * 3).min(Duration::from_secs(most.as_secs())).max(estimate + turn),
             workloads,
         };

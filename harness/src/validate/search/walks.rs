@@ -101,6 +101,7 @@ impl<'a> Search<'a> {
             concurrency,
             rate: Some(log_uniform(rng, RATE_MIN, RATE_MAX).round()),
             op_timeout: None,
+            earlier_stalls: Default::default(),
             time: time_limit,
         };
         Trial { credits: walk.credits, ..Trial::new(Purpose::Walk, config, time) }

@@ -6,8 +6,8 @@
 //! up](catch_up), or an idle store did not become [quiet].
 //!
 //! No finite history proves that a store would never have gone on. So a stall is a violation only
-//! if it recurs and leaves no [`Doubt`]. Otherwise it is a caveat, and the run can still be `valid`,
-//! unless writes stalled repeatedly and a busy machine is the only excuse.
+//! if it recurs, within a run or in its replay, and leaves no [`Doubt`]. Otherwise it is a caveat, and the
+//! run can still be `valid`, unless writes stalled repeatedly and a busy machine is the only excuse.
 
 mod catch_up;
 mod periods;
@@ -110,7 +110,8 @@ pub(super) fn results(calls: &Calls<'_>, failed_checkpoints: &[Interval]) -> Vec
     ] {
         stalls.retain(|stall| !failed_checkpoints.iter().any(|time| time.overlaps(stall.time())));
         let unexcused = Vec::from_iter(stalls.iter_mut().filter(|stall| stall.doubt.is_none()));
-        if unexcused.len() < STALLS_MIN {
+        let earlier = calls.plan.earlier_stalls.contains(&subject.stall_kind().to_string());
+        if unexcused.len() + usize::from(earlier) < STALLS_MIN {
             unexcused.into_iter().for_each(|stall| stall.doubt = Some(Doubt::Once));
         }
         if !stalls.is_empty() {

@@ -233,6 +233,17 @@ fn a_single_stall_is_left_for_a_validation_to_settle() {
 }
 
 #[test]
+fn one_stall_is_a_violation_in_the_replay_of_another_of_its_kind() {
+    let replaying = |kind: &str| {
+        let mut story = stuck_after_restart(Story::new());
+        story.plan.earlier_stalls.insert(kind.into());
+        story.outcome()
+    };
+    assert_eq!(replaying("no-progress"), "violated, 1 no-progress");
+    assert_eq!(replaying("no-catch-up"), "not tested, Once");
+}
+
+#[test]
 fn reads_that_stall_while_writes_go_on_are_a_stall_too() {
     let stuck = |story: Story| story.bounce("n1").read(OpType::Fail, 20).read(OpType::Ok, 1);
     assert_eq!(Story::new().read(OpType::Ok, 1).twice(stuck).outcome(), "violated, 2 no-progress");
