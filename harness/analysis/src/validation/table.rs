@@ -168,7 +168,7 @@ impl GuaranteeTable {
         self.rows[row].entries[column].merge(outcome);
     }
 
-    /// Puts the guarantees that a finding [may break](may_also_break) in doubt, under the faults that it is known to
+    /// Puts the guarantees that a finding breaks, or may also break, in doubt, under the faults that it is known to
     /// follow and in the `columns` of those that may be enough for it.
     pub fn suspect(&mut self, finding: &str, columns: &BTreeSet<Column>, trial: usize) {
         let mut suspects = BTreeSet::new();
