@@ -84,7 +84,13 @@ pub(crate) struct Overrides {
 impl Overrides {
     /// Applies the flags, together with those of a design.
     pub(crate) fn apply(self, design: &Design, plan: &mut Plan) -> Result<(), Failure> {
+        let (system, recovery_time) = (plan.system.clone(), plan.limits.recovery_time);
         design.apply(plan)?;
+        // What another build or design did, or what was late by another measure, makes no stall a recurrence.
+        if plan.system != system || self.recovery_time.is_some_and(|own| Some(own) != recovery_time)
+        {
+            plan.earlier_stalls.clear();
+        }
         let Plan { workload, faults, required, load, limits, .. } = plan;
         if let Some(name) = self.workload.filter(|name| *name != workload.name) {
             *workload = WorkloadPlan { name, ..WorkloadPlan::default() };
@@ -152,4 +158,21 @@ fn seed(text: &str) -> Result<u64, &'static str> {
         .strip_prefix("0x")
         .map_or_else(|| text.parse(), |digits| u64::from_str_radix(digits, 16));
     parsed.map_err(|_| "expected an integer below 2^64, in decimal or as 0x…")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn earlier_stalls_count_only_against_the_store_that_had_them() {
+        let remaining = |design: Design| {
+            let mut plan = Plan::new("etcd", 1);
+            plan.earlier_stalls.insert("no-progress".into());
+            assert!(Overrides::default().apply(&design, &mut plan).is_ok());
+            plan.earlier_stalls.len()
+        };
+        assert_eq!(remaining(Design::default()), 1);
+        assert_eq!(remaining(Design { store_version: Some("3.6".into()), ..Design::default() }), 0);
+    }
 }

@@ -256,6 +256,7 @@ impl Manifest {
         let mut plan =
             Plan { faults, required: Required::default(), fail_fast: false, ..self.plan.clone() };
         plan.limits.time = config.time;
+        plan.earlier_stalls.clone_from(&config.earlier_stalls);
         (plan.load.concurrency, plan.load.rate) = (config.concurrency, config.rate);
         // The price is that in the user's design.
         if !matches!(purpose, Purpose::Price { .. }) {
