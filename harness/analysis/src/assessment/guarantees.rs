@@ -282,7 +282,7 @@ mod tests {
     #[test]
     fn writes_are_not_known_to_survive_on_replicas_that_disagree() {
         let plan = plan(&[Guarantee::Durability], &[]);
-        let script = "ok-write:n1 kill:n1 heal:n1 ok-write:n1 ok:n1 final: ok-write:n1 ok:n1";
+        let script = "ok-write:n1 kill:n1 heal:n1 ok:n2 final: ok-write:n1 ok:n1";
         let durability = |analysis| results(&plan, script, vec![analysis]).1;
         assert_eq!(durability(silent()), ["held"]);
         assert_eq!(durability(finding(AnomalyKind::DigestMismatch)), ["not tested"]);
