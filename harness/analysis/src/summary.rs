@@ -77,7 +77,7 @@ pub struct RunSummary {
     pub figures: BTreeMap<Figure, f64>,
 }
 
-/// Returns the kinds of a run's single stalls. One at a time when progress was not promised is not among the unjudged.
+/// Returns the kinds of a run's single stalls. A stall while progress was waived has no gap, and is left out.
 fn single_stalls(results: &Results) -> BTreeSet<String> {
     let mut kinds = BTreeSet::new();
     for (subject, stall) in results.recovery.stalls() {

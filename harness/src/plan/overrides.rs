@@ -86,7 +86,7 @@ impl Overrides {
     pub(crate) fn apply(self, design: &Design, plan: &mut Plan) -> Result<(), Failure> {
         let (system, recovery_time) = (plan.system.clone(), plan.limits.recovery_time);
         design.apply(plan)?;
-        // What another build or design did, or what was late by another measure, makes no stall a recurrence.
+        // Earlier stalls count only against the same build and settings, with the same recovery time.
         if plan.system != system || self.recovery_time.is_some_and(|own| Some(own) != recovery_time)
         {
             plan.earlier_stalls.clear();

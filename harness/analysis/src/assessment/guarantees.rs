@@ -104,8 +104,8 @@ fn violates(finding: &Finding<'_>, guarantee: Guarantee) -> bool {
 
 /// Returns whether a violation of one guarantee may be a violation of another that no checker has seen.
 ///
-/// Of two replicas that disagree, one may lack an acknowledged write. Clients notice that only if they happen to read
-/// that key from that replica, as they will once it leads.
+/// A violation of convergence may be one of durability: a diverged replica may lack an acknowledged write. Clients
+/// notice the loss only if they read that key from that replica, for example once it is the leader.
 pub(crate) fn may_also_break(broken: Guarantee, other: Guarantee) -> bool {
     (broken, other) == (Guarantee::Convergence, Guarantee::Durability)
 }
