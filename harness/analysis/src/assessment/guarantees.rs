@@ -106,6 +106,9 @@ fn violates(finding: &Finding<'_>, guarantee: Guarantee) -> bool {
 ///
 /// A violation of convergence may be one of durability: a diverged replica may lack an acknowledged write. Clients
 /// notice the loss only if they read that key from that replica, for example once it is the leader.
+///
+/// A divergence that is waived implies nothing. In such a store a replica may lack a write by design, like a former
+/// primary that never rejoins, and durability is about what the clients can read.
 pub(crate) fn may_also_break(broken: Guarantee, other: Guarantee) -> bool {
     (broken, other) == (Guarantee::Convergence, Guarantee::Durability)
 }
