@@ -48,15 +48,18 @@ fn only_the_store_may_use_the_power_switch() {
     sandbox.assert_proven_and_healed(&["poke"]);
 }
 
+/// Its clock is still wrong when the partition is healed, and a node boots only once all its faults end.
 #[test]
 fn a_leader_that_is_cut_off_is_powered_off_and_comes_back() {
     let sandbox = Sandbox::new();
     let steps = json!([
         { "wait": "writes:10" },
         { "victim": "leader" },
+        { "inject": "clock:jump=1s:victim" },
         { "inject": "partition:victim" },
         { "wait": "failover" },
         { "wait": "writes:10" },
+        { "heal": "partition:victim" },
     ]);
     // The partition has to be proven within a term, after which the leader is gone.
     let run = "run standby --workload fenced-register --set failover=timeout --set fencing=power-off \
@@ -67,7 +70,7 @@ fn a_leader_that_is_cut_off_is_powered_off_and_comes_back() {
         "booted",
         "is ready",
     ]);
-    sandbox.assert_proven_and_healed(&["partition"]);
+    sandbox.assert_proven_and_healed(&["clock", "partition"]);
     let report = std::fs::read_to_string(sandbox.latest().join("report.html")).unwrap();
     assert!(report.contains(" by n4"));
 }

@@ -121,6 +121,15 @@ impl TargetLocks {
         !is_fence && fences.any(|lock| nodes.iter().any(|node| lock.holds(node)))
     }
 
+    /// Returns whether the healing of some fault is waiting for one of `nodes`, which the store has powered off.
+    pub(super) fn is_boot_due(&self, nodes: &[String]) -> bool {
+        let state = self.state();
+        nodes.iter().any(|node| {
+            let locks = || state.by_owner.values().filter(|l| l.holds(node) && !l.recovering);
+            locks().any(|lock| lock.is_fence) && locks().any(|lock| !lock.is_fence && lock.healing)
+        })
+    }
+
     /// Returns whether the healing of every fault on `node` has begun, except that of `owner`.
     pub(super) fn are_others_healing(&self, owner: u32, node: &str) -> bool {
         let is_active = |lock: &Lock| lock.holds(node) && !lock.healing && !lock.recovering;

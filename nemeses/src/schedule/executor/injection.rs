@@ -215,6 +215,20 @@ impl Link {
     async fn ended(&self) {
         let _ = self.orders.clone().wait_for(|orders| orders.end).await;
     }
+
+    /// Waits until a fault on `nodes` has to end: by order, or because a node that the store has powered off is
+    /// about to boot. The boot removes all faults on that node, so they end with the first that is healed.
+    async fn until_over(&self, run: &Coordinator, nodes: &[String]) {
+        let boot_due = async {
+            while !run.locks.is_boot_due(nodes) {
+                sleep(TRIGGER_POLL_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            () = self.ended() => {}
+            () = boot_due => {}
+        }
+    }
 }
 
 /// The inputs of the task of one injection.
@@ -357,7 +371,7 @@ impl AnnouncedInjection<'_> {
         effect
     }
 
-    /// Applies a lasting fault and keeps it until the order to end, or until it has lost a member.
+    /// Applies a lasting fault and keeps it until it is over, or until it has lost a member.
     async fn hold(&mut self) -> Effect {
         let applied = self.apply().await;
         let evidence = match &applied {
@@ -379,7 +393,7 @@ impl AnnouncedInjection<'_> {
         link.enter(Stage::Active);
         let mut looks = LeakWatch::default();
         tokio::select! {
-            () = link.ended() => {}
+            () = link.until_over(run, &choice.nodes) => {}
             () = driver.struck.until_lost(&run.cx) => {}
             () = driver.struck.watch_for_leak(&run.cx, driver.fault, choice, &mut looks) => {}
         }
@@ -429,7 +443,7 @@ impl AnnouncedInjection<'_> {
         link.enter(Stage::Pending);
         tokio::select! {
             () = until_started(&run.cx, &choice.nodes) => {}
-            () = link.ended() => return applied,
+            () = link.until_over(run, &choice.nodes) => return applied,
         }
         driver.inject(choice, name).await
     }
@@ -448,7 +462,7 @@ impl AnnouncedInjection<'_> {
             link.enter(Stage::Pending);
             tokio::select! {
                 () = sleep(TRIGGER_POLL_INTERVAL) => {}
-                () = link.ended() => break false,
+                () = link.until_over(run, &choice.nodes) => break false,
             }
         };
         // A store may well run on after a call that failed.

@@ -100,7 +100,8 @@ impl Outage {
     /// Powers the node off, reports that through `is_off`, and later boots it and starts its services.
     ///
     /// A boot would remove the faults that are active on the node, such as its half of a partition. So it
-    /// stays off until they are being healed, as a real machine, which takes minutes, mostly would.
+    /// stays off until they are being healed, as a real machine, which takes minutes, mostly would. The healing
+    /// of one of them ends the others.
     async fn power_cycle(self, mut fault: Fault, is_off: oneshot::Sender<Result<()>>) {
         let run = &self.owner.run;
         let choice = &self.choice;
