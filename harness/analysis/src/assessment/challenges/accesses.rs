@@ -40,7 +40,7 @@ pub(super) struct Access<'h> {
     pub(super) server: &'h str,
     /// The node that it was probably sent to: the one that the last reply to its node's clients named,
     /// or else that node itself. A Service chooses anew for each session, and may have chosen any.
-    asked: &'h str,
+    pub(super) asked: &'h str,
     /// A number that stands for its key within its workload.
     pub(super) key: usize,
 }
@@ -220,6 +220,16 @@ impl<'a> Accesses<'a> {
         };
         let is_aimed = window.hits(access.asked) || window.hits(access.server);
         counts && (is_aimed || self.is_only_way(access, window))
+    }
+
+    /// Returns whether the store powered off the leader that a fault kept away, before anybody wrote through its
+    /// successor (STONITH).
+    ///
+    /// No request can reach that leader any more. A store that lacked this defence would have answered those that
+    /// clients still sent to it, so they count. One that powers it off later has merely been lucky.
+    pub(super) fn was_fenced_in_time(&self, window: &FaultWindow<'_>) -> bool {
+        let first_write = self.changes(window).map(|write| write.time.to).min();
+        window.powered_off.zip(first_write).is_some_and(|(off, written)| off <= written)
     }
 
     /// Returns whether a request went through a Service, and would have reached a leader that a fault hit if any could.

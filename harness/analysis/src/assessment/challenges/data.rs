@@ -169,10 +169,11 @@ pub(super) fn fresh_reads(accesses: &Accesses<'_>, window: &FaultWindow<'_>) -> 
         changed.entry(write.key).or_insert(write);
     }
     require(!changed.is_empty(), NO_CHANGE)?;
+    let is_fenced = accesses.was_fenced_in_time(window);
     let is_challenge = |read: &Access<'_>| {
         read.is_read()
             && changed.get(&read.key).is_some_and(|write| read.follows(write))
-            && accesses.reached(read, window)
+            && (accesses.reached(read, window) || is_fenced && window.hits(read.asked))
     };
     let missing = match window.state {
         _ if window.fault.is_none() => "no read followed an acknowledged write",

@@ -167,7 +167,17 @@ impl<'a> Scene<'a> {
                 let mut times =
                     Vec::from_iter(writes.map(|write| Interval::of_operation(history, write)));
                 times.retain(|time| time.to <= until);
-                Box::new(move |window| exclusion::fencing(&times, window))
+                let is_by_power = move |window: &FaultWindow<'_>| {
+                    assessment.run.plan.workload.tests_failover
+                        && exclusion::fencing_by_power(accesses, window)
+                };
+                Box::new(move |window| {
+                    let is_challenge = match window.fault {
+                        Some(_) => is_by_power(window),
+                        None => self.windows.iter().any(is_by_power),
+                    };
+                    if is_challenge { Ok(()) } else { exclusion::fencing(&times, window) }
+                })
             }
             Guarantee::OneLeader => {
                 Box::new(|window| exclusion::one_leader(accesses, &assessment.timeline, window))

@@ -27,6 +27,7 @@ const NODES: [&str; 3] = ["n1", "n2", "n3"];
 ///
 /// `lead:1` makes n1 the leader, `wait:5` lets 5 s pass, `pause:1` or `power-loss:12` begins a fault
 /// of that family, and `heal:` ends all, or `heal:2` those on n2. `compare:123` has those nodes give digests.
+/// With `fence:1` the store powers n1 off.
 /// `storm:123:4` is a storm with four elections. All faults are in one experiment. `check:` is a checkpoint that passes, `check:2` one that n2 fails, and
 /// `turn:2` the turn of that node after its first fault. Faults after `ending:` are in that part.
 /// `write:2` is an operation of n2's client on the key `k`, and
@@ -139,7 +140,7 @@ fn history(script: &str) -> History {
             "own-client" => continue,
             ")" => std::mem::take(&mut waiting),
             family @ ("partition" | "pause" | "crash" | "power-loss" | "disk-full" | "clock"
-            | "storm" | "lost-replies" | "host-partition") => {
+            | "storm" | "lost-replies" | "host-partition" | "fence") => {
                 let offset_ms: i64 = parts.get(2).map_or(60_000, |ms| ms.parse().unwrap());
                 let disturbance: Disturbance = match family {
                     "partition" => Links::CutOff.into(),
@@ -150,18 +151,23 @@ fn history(script: &str) -> History {
                     "storm" => Links::Stormy.into(),
                     "lost-replies" => Links::ClientsUnanswered.into(),
                     "crash" => Processes::Stopped.into(),
+                    "fence" => Processes::PoweredOff.into(),
                     "power-loss" => Disk::LosesUnsynced.into(),
                     "disk-full" => Disk::Failing.into(),
                     _ => Clock::JumpMs(offset_ms).into(),
                 };
                 place.position += 1;
                 first_faults.entry(nodes.clone()).or_insert(place.position);
+                let choice = match family {
+                    "fence" => json!({ "by": "n3" }),
+                    _ => json!({ Place::PARAMETER: place }),
+                };
                 active.push(FaultEvent {
                     fault: family.into(),
                     id: ops.len() as u64,
                     spec: family.into(),
                     action: FaultAction::Inject,
-                    choice: json!({ Place::PARAMETER: place }).into(),
+                    choice: choice.into(),
                     nodes: nodes.clone(),
                     disturbances: nodes.iter().map(|node| (node.clone(), disturbance)).collect(),
                     evidence: None,
@@ -217,6 +223,7 @@ fn assess(guarantee: Guarantee, script: &str, analysis: Analysis) -> (Verdict, G
     plan.workload.guarantees = vec![guarantee];
     plan.system.failover_time = Some(Duration::from_secs(1));
     plan.system.writes_may_strand_locks = script.contains("own-client");
+    plan.workload.tests_failover = script.contains("fence:");
     plan.required.failovers = Some(0);
     let calm = "write:1:x write:2:x write:3:x read:1:x read:2:x read:3:x";
     let history =
@@ -314,6 +321,25 @@ fn a_cut_that_loses_its_member_counts_up_to_the_last_look_for_a_leak() {
     // The old leader may still be cut off, with a write that the others have lost.
     let read_early = "write:1 partition:1 wait:1 read:1 replaced:1:0 heal:";
     assert_challenges(Durability, &[(read_early, "no read and no log")]);
+}
+
+#[test]
+fn a_leader_that_is_powered_off_before_its_successor_writes_has_been_challenged() {
+    let in_time = "pause:1 fence:1 lead:2 write:2 write:1? read:1? wait:1 heal:";
+    for guarantee in [Fencing, LinearizableReads] {
+        assert_challenges(guarantee, &[(in_time, "pause")]);
+        for (from, to) in [
+            ("fence:1 lead:2 write:2", "lead:2 write:2 fence:1"),
+            ("fence:1", "fence:3"),
+            ("pause:1 fence:1 lead:2 write:2", "lead:3 wait:2 pause:1 fence:1 write:3"),
+            ("write:2", "write:2?"),
+            ("write:1? read:1?", "write:2 read:2"),
+        ] {
+            let script = in_time.replace(from, to);
+            let (_, status) = assess(guarantee, &script, Analysis::valid("workload", ""));
+            assert!(!matches!(status, GuaranteeStatus::Held { .. }), "{guarantee:?}: {script}");
+        }
+    }
 }
 
 #[test]

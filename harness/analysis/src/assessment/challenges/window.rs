@@ -1,8 +1,8 @@
 //! One injection as the definitions of challenges see it: whom it hit, how, and when.
 
 use deposed_core::{FaultFamily, Instrument};
-use deposed_history::Injection;
-use deposed_history::disturbance::Disk;
+use deposed_history::disturbance::{Disk, Processes};
+use deposed_history::{Effect, Injection};
 
 use super::checkpoint::disk_decides_from;
 use crate::orchestration::leak_free_until;
@@ -55,6 +55,8 @@ pub(super) struct FaultWindow<'a> {
     pub(super) hit_leader: bool,
     /// Whether it is a pause from which a node never resumed, because the orchestrator killed it.
     pub(super) ended_in_kill: bool,
+    /// The time at which the store began to power off a node that it kept away, if the store did.
+    pub(super) powered_off: Option<u64>,
     /// Whether it left the leader in office and a majority with it, so that little was at stake.
     pub(super) spared_leader: bool,
     /// Whether it put what its nodes have stored at risk, without damaging it on purpose.
@@ -83,6 +85,7 @@ impl<'a> FaultWindow<'a> {
         hit_majority: true,
         hit_leader: false,
         ended_in_kill: false,
+        powered_off: None,
         spared_leader: false,
         strikes_storage: false,
         disk_decides_from: Ok(0),
@@ -166,6 +169,7 @@ impl<'a> FaultWindow<'a> {
             hit_majority,
             hit_leader,
             ended_in_kill,
+            powered_off: power_off_time(assessment, fault, Interval { from, to }),
             spared_leader: !(terms.is_empty() || hit_leader || hit_majority || is_general),
             strikes_storage: is_crash_point
                 || matches!(family, FaultFamily::Disk | FaultFamily::PowerLoss),
@@ -209,6 +213,23 @@ impl<'a> FaultWindow<'a> {
             _ => self.lifted,
         }
     }
+}
+
+/// Returns the time in a fault at which the store began to power off its leader, which that fault kept away.
+fn power_off_time(assessment: &Assessment<'_>, fault: &Injection, during: Interval) -> Option<u64> {
+    let is_absent_leader = |node: &String| {
+        let mut terms = assessment.timeline.terms.iter();
+        fault.absent_nodes().contains(&node.as_str())
+            && terms.any(|term| term.node == *node && term.time.overlaps(during))
+    };
+    let is_fencing = |outage: &&Injection| {
+        outage.caused_by().is_some()
+            && outage.effect() == Effect::Proven
+            && outage.has(|disturbance| disturbance.processes == Processes::PoweredOff)
+            && during.distance(outage.begin.time) == 0
+            && outage.nodes.iter().any(is_absent_leader)
+    };
+    assessment.faults.iter().find(is_fencing).map(|outage| outage.begin.time)
 }
 
 /// Returns the first time after the beginning of a fault at which one of its nodes got another container.
