@@ -9,7 +9,7 @@ use deposed_core::scenario::{Attempt, Checkpoint, ExperimentPart, ExperimentReco
 use deposed_history::disturbance::Disk;
 use deposed_history::{Disturbance, Effect, Injection};
 
-use super::window::{FaultWindow, State, require};
+use super::window::{FaultWindow, State, is_fencing, require};
 use crate::assessment::NOT_PROMISED;
 use crate::recovery::{Doubt, RecoveryResult, Subject};
 use crate::{Assessment, Interval};
@@ -66,7 +66,9 @@ pub(super) fn recovery_from<'a>(
             && restarted.iter().all(|node| !hit.contains(node));
         let is_between =
             other.heal.is_some_and(|heal| healing < heal.time && heal.time < passed.ended_ns);
-        !restarted.is_empty() && is_between && !is_for_turn
+        // To power a node off during the fault is the store's own way to recover.
+        let is_answer = is_fencing(other) && other.begin.time < healing;
+        !restarted.is_empty() && is_between && !is_for_turn && !is_answer
     };
     let healed = fault.healed.map_or(i64::MAX, |healed| healed.time as i64);
     let mut deaths = assessment.run.record.deaths.iter();

@@ -405,6 +405,8 @@ fn recovery_needs_a_passed_checkpoint_before_any_restart() {
             ("partition:3 heal: check:", "partition"),
             ("partition:3 heal:", "no checkpoint"),
             ("partition:3 heal: crash:1 heal: check:", "crash"),
+            ("partition:3 fence:3 heal: check:", "partition"),
+            ("partition:3 heal: fence:3 heal: check:", "was restarted"),
             ("partition:3 heal: check: ending: crash:3 heal: check:", "crash partition"),
             ("partition:3 heal: check:3 ending: crash:3 heal: check:", "crash"),
         ],

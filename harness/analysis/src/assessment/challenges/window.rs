@@ -222,14 +222,19 @@ fn power_off_time(assessment: &Assessment<'_>, fault: &Injection, during: Interv
         fault.absent_nodes().contains(&node.as_str())
             && terms.any(|term| term.node == *node && term.time.overlaps(during))
     };
-    let is_fencing = |outage: &&Injection| {
-        outage.caused_by().is_some()
-            && outage.effect() == Effect::Proven
-            && outage.has(|disturbance| disturbance.processes == Processes::PoweredOff)
+    let ends_leader = |outage: &&Injection| {
+        is_fencing(outage)
             && during.distance(outage.begin.time) == 0
             && outage.nodes.iter().any(is_absent_leader)
     };
-    assessment.faults.iter().find(is_fencing).map(|outage| outage.begin.time)
+    assessment.faults.iter().find(ends_leader).map(|outage| outage.begin.time)
+}
+
+/// Returns whether an outage is the store's own power-off of a node.
+pub(super) fn is_fencing(outage: &Injection) -> bool {
+    outage.caused_by().is_some()
+        && outage.effect() == Effect::Proven
+        && outage.has(|disturbance| disturbance.processes == Processes::PoweredOff)
 }
 
 /// Returns the first time after the beginning of a fault at which one of its nodes got another container.
