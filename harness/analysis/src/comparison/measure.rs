@@ -74,7 +74,7 @@ fn is_broken(guarantee: Guarantee, run: &RunSummary) -> Option<bool> {
     match status(guarantee, run) {
         Some(GuaranteeStatus::Violated { .. }) => Some(true),
         Some(GuaranteeStatus::Waived { anomalies, .. }) if !anomalies.is_empty() => Some(true),
-        // Fencing counts as tested only if a stale write arrives, and some designs keep all of those away.
+        // Fencing is mostly tested by a stale write that arrives, and some designs keep all of those away.
         Some(GuaranteeStatus::NotTested { required: false, .. })
             if guarantee == Guarantee::Fencing =>
         {

@@ -101,11 +101,13 @@ impl Report<'_> {
     /// States that the protection behind a guarantee was on and held, if it did.
     fn held(&self, guarantee: Guarantee) -> Option<String> {
         let result = self.guarantees.iter().find(|result| result.guarantee == guarantee)?;
-        matches!(result.status, GuaranteeStatus::Held { .. }).then(|| format!(
-            "The guarantee \"{}\" held against stale writes, so the guarded resource came to no harm. \
+        matches!(result.status, GuaranteeStatus::Held { .. }).then(|| {
+            format!(
+                "The guarantee \"{}\" held, so the guarded resource came to no harm. \
              Anything else that the old holder touches is not protected.",
-            guarantee.title(),
-        ))
+                guarantee.title(),
+            )
+        })
     }
 }
 

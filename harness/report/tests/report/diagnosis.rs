@@ -53,7 +53,7 @@ fn one_witness_of_two_anomalies_is_printed_once() {
 #[test]
 fn overlapping_terms_are_drawn_overlapping_and_fencing_that_held_is_not_advised() {
     let sample = samples::deposed_writer(true);
-    let present = ["held against stale writes"];
+    let present = ["held, so the guarded resource came to no harm"];
     assert_says(&sample.file("report.md"), &present, &["Fence the old leader"]);
     // The second term begins after 4 s, and the first ends 2.1 s later.
     let present = ["leads in epoch 1", "leads in epoch 2", ">4 s<", ">2.1 s<"];

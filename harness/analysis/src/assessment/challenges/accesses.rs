@@ -40,7 +40,7 @@ pub(super) struct Access<'h> {
     pub(super) server: &'h str,
     /// The node that it was probably sent to: the one that the last reply to its node's clients named,
     /// or else that node itself. A Service chooses anew for each session, and may have chosen any.
-    pub(super) asked: &'h str,
+    asked: &'h str,
     /// A number that stands for its key within its workload.
     pub(super) key: usize,
 }
@@ -201,10 +201,7 @@ impl<'a> Accesses<'a> {
     ///
     /// A node that runs and refuses such a request has passed the test, unless it refuses them all.
     pub(super) fn reached(&self, access: &Access<'_>, window: &FaultWindow<'_>) -> bool {
-        let Some(completion) = access.call.completion() else { return false };
-        let served = if access.is_read() { &self.readers } else { &self.writers };
-        let error = self.history.op(completion).error().as_str().unwrap_or_default();
-        let was_sent = served.contains(access.node) && !error.starts_with("no client");
+        let was_sent = self.was_sent(access);
         let is_refused = was_sent && access.call.outcome() == Outcome::Fail;
         let time = access.time;
         let back = window.back();
@@ -222,14 +219,27 @@ impl<'a> Accesses<'a> {
         counts && (is_aimed || self.is_only_way(access, window))
     }
 
-    /// Returns whether the store powered off the leader that a fault kept away, before anybody wrote through its
-    /// successor (STONITH).
+    /// Returns the requests for a paused leader that the store had powered off before anybody wrote
+    /// through its successor (STONITH).
     ///
-    /// No request can reach that leader any more. A store that lacked this defence would have answered those that
-    /// clients still sent to it, so they count. One that powers it off later has merely been lucky.
-    pub(super) fn was_fenced_in_time(&self, window: &FaultWindow<'_>) -> bool {
+    /// That leader never resumes. A store without this defence would have answered them, so they count like
+    /// those that are refused. A store that promotes first has merely been lucky that the pause lasted.
+    pub(super) fn kept_from_old_leader(&self, window: &FaultWindow<'_>) -> Vec<&'a Access<'a>> {
+        let Some((leader, off)) = &window.fenced_leader else { return Vec::new() };
         let first_write = self.changes(window).map(|write| write.time.to).min();
-        window.powered_off.zip(first_write).is_some_and(|(off, written)| off <= written)
+        if first_write.is_none_or(|written| written < *off) {
+            return Vec::new();
+        }
+        let is_for_leader = |access: &&Access<'_>| access.asked == leader && self.was_sent(access);
+        self.pending_in(window.during).filter(is_for_leader).collect()
+    }
+
+    /// Returns whether a request has left its client for a node that serves its kind.
+    fn was_sent(&self, access: &Access<'_>) -> bool {
+        let Some(completion) = access.call.completion() else { return false };
+        let served = if access.is_read() { &self.readers } else { &self.writers };
+        let error = self.history.op(completion).error().as_str().unwrap_or_default();
+        served.contains(access.node) && !error.starts_with("no client")
     }
 
     /// Returns whether a request went through a Service, and would have reached a leader that a fault hit if any could.

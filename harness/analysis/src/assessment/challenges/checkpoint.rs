@@ -3,13 +3,14 @@
 //! A store serves from its memory what its disk has lost, and a healthy peer repairs a node that returns. So
 //! a fault of storage counts only if its node was restarted and then had its turn without those peers. A
 //! restart also repairs a store that is stuck. So a fault counts for recovery and convergence only if the
-//! store passed the checkpoint after it, and no node was restarted in between.
+//! store passed the checkpoint after it, and no node was restarted in between. Only the store's own
+//! power-off of a node that is out of touch does not count as a restart, since that is its way to recover.
 
 use deposed_core::scenario::{Attempt, Checkpoint, ExperimentPart, ExperimentRecord, Place};
 use deposed_history::disturbance::Disk;
 use deposed_history::{Disturbance, Effect, Injection};
 
-use super::window::{FaultWindow, State, is_fencing, require};
+use super::window::{FaultWindow, State, is_fencing_for, require};
 use crate::assessment::NOT_PROMISED;
 use crate::recovery::{Doubt, RecoveryResult, Subject};
 use crate::{Assessment, Interval};
@@ -66,9 +67,7 @@ pub(super) fn recovery_from<'a>(
             && restarted.iter().all(|node| !hit.contains(node));
         let is_between =
             other.heal.is_some_and(|heal| healing < heal.time && heal.time < passed.ended_ns);
-        // To power a node off during the fault is the store's own way to recover.
-        let is_answer = is_fencing(other) && other.begin.time < healing;
-        !restarted.is_empty() && is_between && !is_for_turn && !is_answer
+        !restarted.is_empty() && is_between && !is_for_turn && !is_fencing_for(other, fault)
     };
     let healed = fault.healed.map_or(i64::MAX, |healed| healed.time as i64);
     let mut deaths = assessment.run.record.deaths.iter();

@@ -169,12 +169,14 @@ pub(super) fn fresh_reads(accesses: &Accesses<'_>, window: &FaultWindow<'_>) -> 
         changed.entry(write.key).or_insert(write);
     }
     require(!changed.is_empty(), NO_CHANGE)?;
-    let is_fenced = accesses.was_fenced_in_time(window);
-    let is_challenge = |read: &Access<'_>| {
-        read.is_read()
-            && changed.get(&read.key).is_some_and(|write| read.follows(write))
-            && (accesses.reached(read, window) || is_fenced && window.hits(read.asked))
+    let is_of_changed_key = |read: &Access<'_>| {
+        read.is_read() && changed.get(&read.key).is_some_and(|write| read.follows(write))
     };
+    if accesses.kept_from_old_leader(window).into_iter().any(is_of_changed_key) {
+        return Ok(());
+    }
+    let is_challenge =
+        |read: &Access<'_>| is_of_changed_key(read) && accesses.reached(read, window);
     let missing = match window.state {
         _ if window.fault.is_none() => "no read followed an acknowledged write",
         State::Paused => "no read of a changed key was waiting when the node resumed",

@@ -97,12 +97,6 @@ pub(super) fn fencing(stale_writes: &[Interval], window: &FaultWindow<'_>) -> Ch
     require(is_challenge, "no write with a superseded token was seen to reach the resource")
 }
 
-/// A leader's token is also challenged if the store powered that leader off in time, and clients still sent it writes.
-pub(super) fn fencing_by_power(accesses: &Accesses<'_>, window: &FaultWindow<'_>) -> bool {
-    let asks_old_leader = |write: &Access<'_>| !write.is_read() && window.hits(write.asked);
-    accesses.was_fenced_in_time(window) && accesses.pending_in(window.during).any(asks_old_leader)
-}
-
 /// Leadership is challenged if clients wrote through a successor while a fault held the old leader,
 /// and others still sent their writes to the old one.
 pub(super) fn one_leader(

@@ -167,9 +167,11 @@ impl<'a> Scene<'a> {
                 let mut times =
                     Vec::from_iter(writes.map(|write| Interval::of_operation(history, write)));
                 times.retain(|time| time.to <= until);
+                // A leader that is powered off in time cannot use its token. That says nothing about those of locks.
+                let has_locks = self.is_promised(Guarantee::MutualExclusion);
                 let is_by_power = move |window: &FaultWindow<'_>| {
-                    assessment.run.plan.workload.tests_failover
-                        && exclusion::fencing_by_power(accesses, window)
+                    let kept = accesses.kept_from_old_leader(window);
+                    has_log && !has_locks && kept.iter().any(|access| !access.is_read())
                 };
                 Box::new(move |window| {
                     let is_challenge = match window.fault {

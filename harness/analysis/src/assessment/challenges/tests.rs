@@ -27,7 +27,7 @@ const NODES: [&str; 3] = ["n1", "n2", "n3"];
 ///
 /// `lead:1` makes n1 the leader, `wait:5` lets 5 s pass, `pause:1` or `power-loss:12` begins a fault
 /// of that family, and `heal:` ends all, or `heal:2` those on n2. `compare:123` has those nodes give digests.
-/// With `fence:1` the store powers n1 off.
+/// With `fence:1` the store powers n1 off, and `logged:` is an entry of the resource's log.
 /// `storm:123:4` is a storm with four elections. All faults are in one experiment. `check:` is a checkpoint that passes, `check:2` one that n2 fails, and
 /// `turn:2` the turn of that node after its first fault. Faults after `ending:` are in that part.
 /// `write:2` is an operation of n2's client on the key `k`, and
@@ -107,6 +107,13 @@ fn history(script: &str) -> History {
                     turn_after,
                 };
                 vec![ExperimentEvent::Step(step).to_op()]
+            }
+            "logged" => {
+                let (token, id, value, at) = Default::default();
+                vec![
+                    LogEvent::Write { resource: "k", seq: 1, token, id, value, accepted: true, at }
+                        .to_op(),
+                ]
             }
             "final" => vec![LogEvent::FinalPhase.to_op()],
             "heal" => {
@@ -223,7 +230,6 @@ fn assess(guarantee: Guarantee, script: &str, analysis: Analysis) -> (Verdict, G
     plan.workload.guarantees = vec![guarantee];
     plan.system.failover_time = Some(Duration::from_secs(1));
     plan.system.writes_may_strand_locks = script.contains("own-client");
-    plan.workload.tests_failover = script.contains("fence:");
     plan.required.failovers = Some(0);
     let calm = "write:1:x write:2:x write:3:x read:1:x read:2:x read:3:x";
     let history =
@@ -325,19 +331,23 @@ fn a_cut_that_loses_its_member_counts_up_to_the_last_look_for_a_leak() {
 
 #[test]
 fn a_leader_that_is_powered_off_before_its_successor_writes_has_been_challenged() {
-    let in_time = "pause:1 fence:1 lead:2 write:2 write:1? read:1? wait:1 heal:";
+    let in_time = "pause:1 fence:1 lead:2 write:2 write:1? read:1? wait:1 heal: logged:";
+    let is_held = |guarantee, script: String| {
+        let (_, status) = assess(guarantee, &script, Analysis::valid("workload", ""));
+        matches!(status, GuaranteeStatus::Held { .. })
+    };
+    assert!(!is_held(Fencing, in_time.replace("logged:", "")));
     for guarantee in [Fencing, LinearizableReads] {
         assert_challenges(guarantee, &[(in_time, "pause")]);
         for (from, to) in [
             ("fence:1 lead:2 write:2", "lead:2 write:2 fence:1"),
             ("fence:1", "fence:3"),
+            ("pause:1", "crash:1"),
             ("pause:1 fence:1 lead:2 write:2", "lead:3 wait:2 pause:1 fence:1 write:3"),
             ("write:2", "write:2?"),
             ("write:1? read:1?", "write:2 read:2"),
         ] {
-            let script = in_time.replace(from, to);
-            let (_, status) = assess(guarantee, &script, Analysis::valid("workload", ""));
-            assert!(!matches!(status, GuaranteeStatus::Held { .. }), "{guarantee:?}: {script}");
+            assert!(!is_held(guarantee, in_time.replace(from, to)), "{guarantee:?}: {to}");
         }
     }
 }
@@ -406,6 +416,8 @@ fn recovery_needs_a_passed_checkpoint_before_any_restart() {
             ("partition:3 heal:", "no checkpoint"),
             ("partition:3 heal: crash:1 heal: check:", "crash"),
             ("partition:3 fence:3 heal: check:", "partition"),
+            ("partition:3 fence:1 heal: check:", "was restarted"),
+            ("clock:3 fence:3 heal: check:", "was restarted"),
             ("partition:3 heal: fence:3 heal: check:", "was restarted"),
             ("partition:3 heal: check: ending: crash:3 heal: check:", "crash partition"),
             ("partition:3 heal: check:3 ending: crash:3 heal: check:", "crash"),

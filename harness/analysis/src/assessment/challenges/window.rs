@@ -55,8 +55,8 @@ pub(super) struct FaultWindow<'a> {
     pub(super) hit_leader: bool,
     /// Whether it is a pause from which a node never resumed, because the orchestrator killed it.
     pub(super) ended_in_kill: bool,
-    /// The time at which the store began to power off a node that it kept away, if the store did.
-    pub(super) powered_off: Option<u64>,
+    /// For a pause of the leader in which the store powered that node off: the node, and when it was certainly off.
+    pub(super) fenced_leader: Option<(String, u64)>,
     /// Whether it left the leader in office and a majority with it, so that little was at stake.
     pub(super) spared_leader: bool,
     /// Whether it put what its nodes have stored at risk, without damaging it on purpose.
@@ -85,7 +85,7 @@ impl<'a> FaultWindow<'a> {
         hit_majority: true,
         hit_leader: false,
         ended_in_kill: false,
-        powered_off: None,
+        fenced_leader: None,
         spared_leader: false,
         strikes_storage: false,
         disk_decides_from: Ok(0),
@@ -169,7 +169,7 @@ impl<'a> FaultWindow<'a> {
             hit_majority,
             hit_leader,
             ended_in_kill,
-            powered_off: power_off_time(assessment, fault, Interval { from, to }),
+            fenced_leader: None,
             spared_leader: !(terms.is_empty() || hit_leader || hit_majority || is_general),
             strikes_storage: is_crash_point
                 || matches!(family, FaultFamily::Disk | FaultFamily::PowerLoss),
@@ -180,6 +180,9 @@ impl<'a> FaultWindow<'a> {
             lifted,
             end: healed.saturating_add(failover_time.max(RIGHT_AFTER)),
         };
+        if state == State::Paused {
+            window.fenced_leader = fenced_leader(assessment, fault, before);
+        }
         if window.strikes_storage {
             window.disk_decides_from = disk_decides_from(assessment, &window, fault);
         }
@@ -215,26 +218,31 @@ impl<'a> FaultWindow<'a> {
     }
 }
 
-/// Returns the time in a fault at which the store began to power off its leader, which that fault kept away.
-fn power_off_time(assessment: &Assessment<'_>, fault: &Injection, during: Interval) -> Option<u64> {
-    let is_absent_leader = |node: &String| {
-        let mut terms = assessment.timeline.terms.iter();
-        fault.absent_nodes().contains(&node.as_str())
-            && terms.any(|term| term.node == *node && term.time.overlaps(during))
-    };
-    let ends_leader = |outage: &&Injection| {
-        is_fencing(outage)
-            && during.distance(outage.begin.time) == 0
-            && outage.nodes.iter().any(is_absent_leader)
-    };
-    assessment.faults.iter().find(ends_leader).map(|outage| outage.begin.time)
+/// Returns the node that led just `before` a fault, and the time of its power-off, if that answered the fault.
+fn fenced_leader(
+    assessment: &Assessment<'_>,
+    fault: &Injection,
+    before: Interval,
+) -> Option<(String, u64)> {
+    let mut leaders = assessment.timeline.terms.iter().filter(|term| term.time.overlaps(before));
+    leaders.find_map(|term| {
+        let mut outages = assessment.faults.iter();
+        let fence = outages
+            .find(|outage| is_fencing_for(outage, fault) && outage.nodes.contains(&term.node))?;
+        Some((term.node.clone(), fence.applied?.time))
+    })
 }
 
-/// Returns whether an outage is the store's own power-off of a node.
-pub(super) fn is_fencing(outage: &Injection) -> bool {
+/// Returns whether an outage is the store's own power-off of a node that a fault had cut off or paused.
+pub(super) fn is_fencing_for(outage: &Injection, fault: &Injection) -> bool {
+    use FaultFamily::{Partition, Pause, Suspend};
+    let healing = fault.heal.map_or(u64::MAX, |heal| heal.time);
     outage.caused_by().is_some()
         && outage.effect() == Effect::Proven
         && outage.has(|disturbance| disturbance.processes == Processes::PoweredOff)
+        && matches!(FaultFamily::of_injection(fault), Partition | Pause | Suspend)
+        && (fault.begin.time..healing).contains(&outage.begin.time)
+        && outage.nodes.iter().any(|node| fault.nodes.contains(node))
 }
 
 /// Returns the first time after the beginning of a fault at which one of its nodes got another container.
