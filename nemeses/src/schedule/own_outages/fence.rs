@@ -109,13 +109,14 @@ impl Outage {
         let node = &choice.nodes[0];
         let (event, name) = driver.announce(choice).await;
         let applied = driver.inject(choice, &name).await;
-        let _ = is_off.send(applied.clone());
-        let evidence = match applied {
+        let evidence = match &applied {
             Ok(()) => conclude(driver.fault.nemesis.verify(&run.cx, choice, &name).await),
-            Err(error) => not_applied(&error),
+            Err(error) => not_applied(error),
         };
         let effect = evidence.effect;
         driver.record(&event, FaultAction::Inject, Some(evidence)).await;
+        // Only now, so that the history shows whether the store waited for the answer before it went on.
+        let _ = is_off.send(applied);
         if effect == Effect::Skipped {
             return;
         }
