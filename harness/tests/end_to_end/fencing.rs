@@ -12,8 +12,11 @@ fn write_poked_store(sandbox: &Sandbox, command: &str) {
         "ready; while :; do ! rm /run/poke 2>/dev/null || {{ {command}; }}; sleep 0.1; done"
     );
     let poke = "[faults.poke]\ninject = 'touch /run/poke'\nverify = '! test -e /run/poke'\n";
-    let system = SYSTEM.replace("logs.crash", "logs.shutdown = ['^fencing myself']\nlogs.crash");
-    sandbox.write("toy/system.toml", &(system.replace("DEFECT", &start) + poke));
+    sandbox.write("toy/system.toml", &(announcing_system().replace("DEFECT", &start) + poke));
+}
+
+fn announcing_system() -> String {
+    SYSTEM.replace("logs.crash", "logs.shutdown = ['^fencing myself']\nlogs.crash")
 }
 
 fn poke_first_node() -> String {
@@ -26,6 +29,17 @@ fn a_service_that_exits_on_purpose_is_started_again() {
     let sandbox = Sandbox::new();
     write_poked_store(&sandbox, "echo fencing myself; exit 1");
     sandbox.run(&poke_first_node()).exits(0).prints(&["exited on purpose", "n1 is ready"]);
+}
+
+#[test]
+fn a_service_that_exits_on_purpose_in_its_restart_gets_another() {
+    let sandbox = Sandbox::new();
+    toy::write_store(&sandbox, "", "");
+    let start = "echo >>starts; if [ $(wc -l <starts) = 2 ]; then echo fencing myself; exit 1; fi";
+    sandbox.write("toy/system.toml", &announcing_system().replace("DEFECT", start));
+    let steps = json!([{ "wait": "writes:5" }, { "inject": "kill:n1" }]);
+    let run = format!("run toy --time 5m --scenario {}", json!({ "steps": steps }));
+    sandbox.run(&run).exits(0).prints(&["n1 is ready"]);
 }
 
 #[test]

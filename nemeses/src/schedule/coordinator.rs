@@ -11,6 +11,7 @@ use tokio::time::sleep;
 use super::fault::Fault;
 use super::locks::TargetLocks;
 use super::operator::Operator;
+use super::own_outages::AnnouncedExits;
 use super::restart::LOCK_POLL_INTERVAL;
 use super::timing::Timing;
 use crate::Result;
@@ -27,6 +28,7 @@ pub(crate) struct Coordinator {
     pub(super) locks: TargetLocks,
     pub(super) operator: Operator,
     pub(super) managers: Managers,
+    pub(super) exits: AnnouncedExits,
     standing_delays: OnceLock<StandingDelays>,
     /// The first loss of those that a reboot has since covered up.
     lapse: OnceLock<String>,
@@ -48,6 +50,7 @@ impl Coordinator {
             timing,
             locks,
             managers: Managers::default(),
+            exits: AnnouncedExits::default(),
             standing_delays: OnceLock::new(),
             lapse: OnceLock::new(),
             next_id: 1.into(),

@@ -39,7 +39,7 @@ pub(super) enum Restart {
 ///
 /// A failure counts against the store only if the whole attempt was free of faults, because a node
 /// may well be unable to start while it is partitioned. For the same reason, a process that was started during
-/// the fault may exit once.
+/// the fault may exit once. So may one that announces its exit, which a service manager would start again.
 pub(super) async fn restart(
     run: &Coordinator,
     node: &str,
@@ -70,11 +70,11 @@ pub(super) async fn restart(
             };
             if let Err(FaultError::System(SystemError::NotReady { service, .. })) = &started
                 && period.is_some()
-                && inherited.contains(service)
                 && !running_services(cx, node).await.contains(service)
+                && (inherited.contains(service) || has_exited_on_purpose(run, node).await)
                 && excused.insert(service.clone())
             {
-                tracing::info!(node, service, "a process from the time of the fault has exited");
+                tracing::info!(node, service, "the service has exited, and gets another start");
                 continue;
             }
             if let Err(FaultError::System(SystemError::NotReady { service, .. })) = &started
@@ -119,6 +119,10 @@ pub(super) async fn restart(
         outcome = attempts => outcome,
         () = async { stop.wait().await; sleep(grace).await } => Restart::Undecided,
     }
+}
+
+async fn has_exited_on_purpose(run: &Coordinator, node: &str) -> bool {
+    !run.cx.system.info().shutdown_patterns.is_empty() && run.exits.includes(node).await
 }
 
 /// Returns the names of the services that are known to be alive on `node`.

@@ -18,7 +18,7 @@ use futures_util::future::{join, join_all};
 use serde_json::json;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::coordinator::Coordinator;
 use super::driver::Driver;
@@ -27,6 +27,8 @@ use crate::Result;
 
 /// The least time for which a node stays down, as with systemd's `RestartSec`.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
+/// The time in which the logs are read after an exit.
+const REPORT_DELAY: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The nodes on which a service has announced its exit and exited, until that has been dealt with.
@@ -38,12 +40,17 @@ impl AnnouncedExits {
     pub fn add(&self, node: &str) {
         self.0.send_modify(|nodes| _ = nodes.insert(node.to_owned()));
     }
+
+    /// Returns whether an exit on a node, which has just happened, turns out to be announced.
+    pub(super) async fn includes(&self, node: &str) -> bool {
+        let mut exits = self.0.subscribe();
+        timeout(REPORT_DELAY, exits.wait_for(|nodes| nodes.contains(node))).await.is_ok()
+    }
 }
 
 /// The power switch and the service manager of one run.
 pub struct OwnOutages {
     run: Arc<Coordinator>,
-    exits: AnnouncedExits,
     /// The connections to the nodes' switches, until [`Self::serve`] takes them.
     switches: Mutex<Vec<Arc<dyn Remote>>>,
     /// Held while a request is carried out. Of two nodes that fence each other, one therefore survives.
@@ -55,8 +62,8 @@ pub struct OwnOutages {
 impl OwnOutages {
     /// Installs the power switch on every node, if the store uses it.
     pub(crate) async fn new(run: Arc<Coordinator>) -> Result<Self> {
-        let (exits, switches, switching, begun, ended) = Default::default();
-        let outages = Self { run, exits, switches, switching, begun, ended };
+        let (switches, switching, begun, ended) = Default::default();
+        let outages = Self { run, switches, switching, begun, ended };
         if outages.run.cx.system.info().uses_power_switch {
             *outages.switches.lock().await = outages.install_switches().await?;
         }
@@ -65,7 +72,7 @@ impl OwnOutages {
 
     /// Returns the place to which announced exits are reported.
     pub fn exits(&self) -> AnnouncedExits {
-        self.exits.clone()
+        self.run.exits.clone()
     }
 
     /// Serves the store until `stop` is set, and then completes the outages that have begun.
@@ -88,7 +95,7 @@ impl OwnOutages {
     pub async fn settle(&self) -> u32 {
         loop {
             let begun = self.begun.load(Ordering::SeqCst);
-            if self.exits.0.borrow().is_empty() && self.ended.load(Ordering::SeqCst) == begun {
+            if self.run.exits.0.borrow().is_empty() && self.ended.load(Ordering::SeqCst) == begun {
                 return begun;
             }
             sleep(POLL_INTERVAL).await;

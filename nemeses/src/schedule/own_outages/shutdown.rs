@@ -16,7 +16,7 @@ use crate::schedule::fault::Fault;
 impl OwnOutages {
     /// Deals with the announced exits on one node, for ever.
     pub(super) async fn restart_after_exits(self: &Arc<Self>, node: &str, context: &Context<'_>) {
-        let mut exits = self.exits.0.subscribe();
+        let mut exits = self.run.exits.0.subscribe();
         let nodes = [node.to_owned()];
         let stop = Footprint {
             effect: Processes::Stopped.into(),
@@ -37,7 +37,7 @@ impl OwnOutages {
                 }
                 context.tasks.lock().await.spawn(outage.restart(fault, summary));
             }
-            self.exits.0.send_modify(|nodes| _ = nodes.remove(node));
+            self.run.exits.0.send_modify(|nodes| _ = nodes.remove(node));
         }
     }
 
