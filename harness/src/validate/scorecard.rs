@@ -10,7 +10,7 @@ use deposed_analysis::{
     Conditions, FindingRecord, FindingSummary, Gap, RunSummary, Severity, percentile,
 };
 use deposed_checkers::{AnomalyKind, Guarantee, Verdict};
-use deposed_core::scenario::Scenario;
+use deposed_core::scenario::{Scenario, Step};
 use deposed_core::{Effect, FaultFamily, FaultSpec, quote};
 use deposed_nemeses::AT_CRASH_POINTS;
 use deposed_report::scorecard::{
@@ -52,7 +52,7 @@ impl Scoring<'_> {
         let mut judgement = Judgement::new(&self.scope(), &trials, interrupted);
         for ((group, finding), id) in groups.iter().zip(&findings).zip(&ids) {
             for (trial, columns) in group.possible_columns(finding.reduced) {
-                judgement.guarantees.suspect(id, &columns, trial);
+                judgement.guarantees.suspect(id, &columns, trial, self.store.uses_power_switch);
             }
         }
         let mut hosts = Vec::new();
@@ -111,11 +111,16 @@ impl Scoring<'_> {
             || suspects.iter().all(|suspect| self.store.is_bulk_load(&suspect.fault));
         let is_suspect =
             |name: &str| names_all || suspects.iter().any(|suspect| suspect.fault == name);
-        // A bulk load is no fault.
+        // A step that moves the leadership may have needed no pause, and a bulk load is no fault.
+        let applied =
+            Vec::from_iter(record.checked_run().into_iter().flat_map(|run| run.applied()));
+        let has_struck = |name: &str| applied.iter().any(|injection| injection.fault == name);
         let family = |name: &str| {
-            (is_suspect(name) && !self.store.is_bulk_load(name)).then(|| self.store.family_of(name))
+            let is_cause = is_suspect(name) && has_struck(name) && !self.store.is_bulk_load(name);
+            is_cause.then(|| self.store.family_of(name))
         };
-        let faults = distinct(played.faults().filter(|spec| family(&spec.kind).is_some()));
+        let causes = Vec::from_iter(played.steps().filter_map(Step::cause));
+        let faults = distinct(causes.iter().filter(|spec| family(&spec.kind).is_some()));
         // Causes were added before their consequences.
         let symptoms =
             distinct(finding.occurrences.iter().map(|(_, violation)| &violation.signature.anomaly));

@@ -36,6 +36,8 @@ pub(crate) struct Store {
     pub(super) stale_alternatives: Vec<(String, String)>,
     /// Whether clients go through a Kubernetes Service, by default or with some alternative.
     pub(super) has_service: bool,
+    /// Whether it powers its old leaders off.
+    pub(super) uses_power_switch: bool,
     /// The protections that its options can switch on, and the values of those options.
     pub(super) protections: Vec<Protection>,
     pub(super) options: BTreeMap<String, String>,
@@ -196,6 +198,7 @@ impl Store {
             alternatives,
             stale_alternatives,
             has_service,
+            uses_power_switch: info.uses_power_switch,
             protections,
             options,
             clusters,

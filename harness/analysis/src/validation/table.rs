@@ -73,6 +73,15 @@ pub enum EntryResult {
     },
 }
 
+/// The guarantees whose challenges a store can pass by powering its old leader off.
+const KEPT_BY_POWER_SWITCH: [Guarantee; 5] = [
+    Guarantee::Fencing,
+    Guarantee::LinearizableReads,
+    Guarantee::Linearizability,
+    Guarantee::Isolation,
+    Guarantee::CounterBounds,
+];
+
 const UNTESTED: EntryResult = EntryResult::NotChallenged { why: None };
 
 impl EntryResult {
@@ -170,7 +179,23 @@ impl GuaranteeTable {
 
     /// Puts the guarantees that a finding breaks, or may also break, in doubt, under the faults that it is known to
     /// follow and in the `columns` of those that may be enough for it.
-    pub fn suspect(&mut self, finding: &str, columns: &BTreeSet<Column>, trial: usize) {
+    ///
+    /// A store that `uses_power_switch` passes challenges by powering its old leader off. If it ever has two leaders,
+    /// that defence has failed, even if the workload of that trial had no token to misuse and no read.
+    pub fn suspect(
+        &mut self,
+        finding: &str,
+        columns: &BTreeSet<Column>,
+        trial: usize,
+        uses_power_switch: bool,
+    ) {
+        let casts_doubt = |broken, other| {
+            broken == other
+                || may_also_break(broken, other)
+                || uses_power_switch
+                    && broken == Guarantee::OneLeader
+                    && KEPT_BY_POWER_SWITCH.contains(&other)
+        };
         let mut suspects = BTreeSet::new();
         for (broken, title, entry) in self.entries() {
             if matches!(entry, EntryResult::Violated { findings } if findings.contains(finding)) {
@@ -181,9 +206,9 @@ impl GuaranteeTable {
         }
         for Row { guarantee, entries } in &mut self.rows {
             for (title, entry) in self.families.iter().zip(entries) {
-                let is_suspect = suspects.iter().any(|(broken, own)| {
-                    own == title && (broken == guarantee || may_also_break(*broken, *guarantee))
-                });
+                let is_suspect = suspects
+                    .iter()
+                    .any(|(broken, own)| own == title && casts_doubt(*broken, *guarantee));
                 let is_clear =
                     matches!(entry, EntryResult::Held { .. } | EntryResult::NotChallenged { .. });
                 if is_suspect && is_clear {

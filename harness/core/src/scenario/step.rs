@@ -55,6 +55,9 @@ pub enum Step {
 }
 
 impl Step {
+    /// The fault with which [`Step::Lead`] removes a leader. It needs no restart and no firewall.
+    pub const LEAD_FAULT: &str = "pause";
+
     /// Injects `fault` under its default name: the specification without its trigger.
     pub fn inject(fault: FaultSpec) -> Self {
         Self::inject_as(fault.without_trigger().to_string(), fault)
@@ -97,6 +100,15 @@ impl Step {
     /// Returns the fault, if the step injects one.
     pub const fn fault(&self) -> Option<&FaultSpec> {
         if let Self::Inject { fault, .. } = self { Some(fault) } else { None }
+    }
+
+    /// Returns the fault to name when the step is among the causes of a finding. That includes the pauses of
+    /// [`Step::Lead`].
+    pub fn cause(&self) -> Option<FaultSpec> {
+        match self {
+            Self::Lead { .. } => Some(FaultSpec::new(Self::LEAD_FAULT).on(Role::Leader)),
+            _ => self.fault().cloned(),
+        }
     }
 
     /// Returns the conditions, if the step waits for any.

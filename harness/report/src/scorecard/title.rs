@@ -25,15 +25,13 @@ impl ScorecardFinding {
         let mut clauses = Vec::new();
         let mut families = Vec::new();
         for step in scenario.steps() {
-            match step {
-                Step::Victim(next) => rule = *next,
-                Step::Inject { fault: spec, .. } => {
-                    let Some(family) = family(&spec.kind) else { continue };
-                    clauses.push(clause(spec, family, rule));
-                    families.push(family);
-                }
-                _ => {}
+            if let Step::Victim(next) = step {
+                rule = *next;
             }
+            let Some(spec) = step.cause() else { continue };
+            let Some(family) = family(&spec.kind) else { continue };
+            clauses.push(clause(&spec, family, rule));
+            families.push(family);
         }
         families.sort_unstable();
         families.dedup();
@@ -180,6 +178,15 @@ const fn subject(target: &Target, rule: Victim) -> Option<(&'static str, bool)> 
 mod tests {
 
     use super::*;
+
+    #[test]
+    fn the_pauses_that_move_the_leadership_are_among_the_causes() {
+        let steps = r#"{ "steps": [{ "inject": "kill:leader" }, { "lead": "follower" }] }"#;
+        let scenario = serde_json::from_str(steps).unwrap();
+        let family = |_: &str| Some(FaultFamily::Other);
+        let title = ScorecardFinding::default().word_title(&scenario, &Default::default(), family);
+        assert!(title.contains("is killed and then the leader is paused"), "{title}");
+    }
 
     #[test]
     fn every_role_is_put_into_words() {

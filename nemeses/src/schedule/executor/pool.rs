@@ -13,8 +13,6 @@ use crate::footprint::Footprint;
 use crate::memo::memoized;
 use crate::schedule::fault::Fault;
 
-/// The fault with which a `lead` step removes a leader. It needs no restart and no firewall.
-const LEAD_FAULT: &str = "pause";
 /// The elections that a `lead` step may cause. Among three nodes, it then fails one time in eight.
 const LEAD_ROUNDS: usize = 3;
 /// The most nemeses for one specification. No cluster has so many nodes that more could be active at once.
@@ -37,7 +35,9 @@ pub(crate) fn injections(
     for (position, (part, step)) in experiment.steps_in_parts().enumerate() {
         let (spec, name, count) = match step {
             Step::Inject { fault, name, .. } => (fault.clone(), name.as_str(), 1),
-            Step::Lead { .. } => (FaultSpec::new(LEAD_FAULT).on(Role::Successor), "", LEAD_ROUNDS),
+            Step::Lead { .. } => {
+                (FaultSpec::new(Step::LEAD_FAULT).on(Role::Successor), "", LEAD_ROUNDS)
+            }
             _ => continue,
         };
         let is_required = step.is_required();
