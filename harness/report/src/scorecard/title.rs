@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn the_pauses_that_move_the_leadership_are_among_the_causes() {
-        let steps = r#"{ "steps": [{ "inject": "kill:leader" }, { "lead": "follower" }] }"#;
+        let steps = r#"{ "steps": [{ "inject": "kill:leader" }, { "lead": "victim" }] }"#;
         let scenario = serde_json::from_str(steps).unwrap();
         let family = |_: &str| Some(FaultFamily::Other);
         let title = ScorecardFinding::default().word_title(&scenario, &Default::default(), family);
