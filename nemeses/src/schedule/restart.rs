@@ -122,7 +122,7 @@ pub(super) async fn restart(
 }
 
 async fn has_exited_on_purpose(run: &Coordinator, node: &str) -> bool {
-    !run.cx.system.info().shutdown_patterns.is_empty() && run.exits.includes(node).await
+    !run.cx.system.info().shutdown_patterns.is_empty() && run.exits.wait_for(node).await
 }
 
 /// Returns the names of the services that are known to be alive on `node`.

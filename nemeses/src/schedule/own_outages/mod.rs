@@ -41,8 +41,8 @@ impl AnnouncedExits {
         self.0.send_modify(|nodes| _ = nodes.insert(node.to_owned()));
     }
 
-    /// Returns whether an exit on a node, which has just happened, turns out to be announced.
-    pub(super) async fn includes(&self, node: &str) -> bool {
+    /// Waits until the logs have been read, and returns whether the exit that a node has just made was announced.
+    pub(super) async fn wait_for(&self, node: &str) -> bool {
         let mut exits = self.0.subscribe();
         timeout(REPORT_DELAY, exits.wait_for(|nodes| nodes.contains(node))).await.is_ok()
     }

@@ -227,7 +227,11 @@ impl<'a> Accesses<'a> {
     pub(super) fn kept_from_old_leader(&self, window: &FaultWindow<'_>) -> Vec<&'a Access<'a>> {
         let Some((leader, off)) = &window.fenced_leader else { return Vec::new() };
         let first_write = self.changes(window).map(|write| write.time.to).min();
-        if first_write.is_none_or(|written| written < *off) {
+        let before_off = Interval { from: window.during.from, to: *off };
+        let may_have_written = self.pending_in(before_off).any(|access| {
+            !access.is_read() && access.asked != leader && access.call.outcome() == Outcome::Info
+        });
+        if may_have_written || first_write.is_none_or(|written| written < *off) {
             return Vec::new();
         }
         let is_for_leader = |access: &&Access<'_>| access.asked == leader && self.was_sent(access);

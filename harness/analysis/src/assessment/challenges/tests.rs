@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use deposed_checkers::Guarantee::{self, *};
-use deposed_checkers::{Analysis, Challenges, Undecided, Verdict};
+use deposed_checkers::{Analysis, Anomaly, AnomalyKind, Challenges, Undecided, Verdict};
 use deposed_core::Node;
 use deposed_core::plan::Plan;
 use deposed_core::scenario::{
@@ -27,7 +27,7 @@ const NODES: [&str; 3] = ["n1", "n2", "n3"];
 ///
 /// `lead:1` makes n1 the leader, `wait:5` lets 5 s pass, `pause:1` or `power-loss:12` begins a fault
 /// of that family, and `heal:` ends all, or `heal:2` those on n2. `compare:123` has those nodes give digests.
-/// With `fence:1` the store powers n1 off, and `logged:` is an entry of the resource's log.
+/// `split:1` is a partition that lists its far side too. With `fence:1` n3 powers n1 off, and `logged:` is an entry of the resource's log.
 /// `storm:123:4` is a storm with four elections. All faults are in one experiment. `check:` is a checkpoint that passes, `check:2` one that n2 fails, and
 /// `turn:2` the turn of that node after its first fault. Faults after `ending:` are in that part.
 /// `write:2` is an operation of n2's client on the key `k`, and
@@ -35,6 +35,7 @@ const NODES: [&str; 3] = ["n1", "n2", "n3"];
 /// `watch:2:5-7` asks for the events after 5, and gets those up to 7. A lease lasts 2 s.
 /// `served-by:1` names the server of the last operation. The clients of such a script go through a Service.
 /// `replaced:1:2` says that the last fault lost n1, and was free of leaks for 2 s. With `own-client:`, any write may lock.
+/// With `no-lease:`, the store may have two leaders.
 fn history(script: &str) -> History {
     let mut ops = Vec::new();
     let mut now = 0;
@@ -144,13 +145,13 @@ fn history(script: &str) -> History {
                 let cut: &FaultEvent = active.last().unwrap();
                 vec![FaultEvent { action: FaultAction::Hold, evidence, ..cut.clone() }.to_op()]
             }
-            "own-client" => continue,
+            "own-client" | "no-lease" => continue,
             ")" => std::mem::take(&mut waiting),
             family @ ("partition" | "pause" | "crash" | "power-loss" | "disk-full" | "clock"
-            | "storm" | "lost-replies" | "host-partition" | "fence") => {
+            | "storm" | "lost-replies" | "host-partition" | "fence" | "split") => {
                 let offset_ms: i64 = parts.get(2).map_or(60_000, |ms| ms.parse().unwrap());
                 let disturbance: Disturbance = match family {
-                    "partition" => Links::CutOff.into(),
+                    "partition" | "split" => Links::CutOff.into(),
                     "host-partition" => {
                         Disturbance { links: Links::CutOff, ..ControlPlane::HostCutOff.into() }
                     }
@@ -169,14 +170,19 @@ fn history(script: &str) -> History {
                     "fence" => json!({ "by": "n3" }),
                     _ => json!({ Place::PARAMETER: place }),
                 };
+                let mut disturbances = std::collections::BTreeMap::new();
+                if family == "split" {
+                    disturbances.extend(NODES.map(|node| (node.into(), Links::FarSide.into())));
+                }
+                disturbances.extend(nodes.iter().map(|node| (node.clone(), disturbance)));
                 active.push(FaultEvent {
                     fault: family.into(),
                     id: ops.len() as u64,
                     spec: family.into(),
                     action: FaultAction::Inject,
                     choice: choice.into(),
-                    nodes: nodes.clone(),
-                    disturbances: nodes.iter().map(|node| (node.clone(), disturbance)).collect(),
+                    nodes: disturbances.keys().cloned().collect(),
+                    disturbances,
                     evidence: None,
                 });
                 fault(&active[active.len() - 1], FaultAction::Inject).into()
@@ -230,6 +236,7 @@ fn assess(guarantee: Guarantee, script: &str, analysis: Analysis) -> (Verdict, G
     plan.workload.guarantees = vec![guarantee];
     plan.system.failover_time = Some(Duration::from_secs(1));
     plan.system.writes_may_strand_locks = script.contains("own-client");
+    plan.system.guarantees.lease = script.contains("no-lease").then_some(false);
     plan.required.failovers = Some(0);
     let calm = "write:1:x write:2:x write:3:x read:1:x read:2:x read:3:x";
     let history =
@@ -341,7 +348,9 @@ fn a_leader_that_is_powered_off_before_its_successor_writes_has_been_challenged(
         assert_challenges(guarantee, &[(in_time, "pause")]);
         for (from, to) in [
             ("fence:1 lead:2 write:2", "lead:2 write:2 fence:1"),
+            ("fence:1", "write:2? fence:1"),
             ("fence:1", "fence:3"),
+            ("pause:1", "no-lease: pause:1"),
             ("pause:1", "crash:1"),
             ("pause:1 fence:1 lead:2 write:2", "lead:3 wait:2 pause:1 fence:1 write:3"),
             ("write:2", "write:2?"),
@@ -349,6 +358,12 @@ fn a_leader_that_is_powered_off_before_its_successor_writes_has_been_challenged(
         ] {
             assert!(!is_held(guarantee, in_time.replace(from, to)), "{guarantee:?}: {to}");
         }
+        let (summary, sentences, witness, edges) = Default::default();
+        let kind = AnomalyKind::DualLeader;
+        let anomaly = Anomaly { kind, key: None, summary, sentences, witness, edges };
+        let two_leaders = Analysis::from_findings("workload", "", vec![anomaly], vec![]);
+        let (_, status) = assess(guarantee, in_time, two_leaders);
+        assert!(matches!(status, GuaranteeStatus::NotChallenged { .. }), "{status:?}");
     }
 }
 
@@ -417,6 +432,8 @@ fn recovery_needs_a_passed_checkpoint_before_any_restart() {
             ("partition:3 heal: crash:1 heal: check:", "crash"),
             ("partition:3 fence:3 heal: check:", "partition"),
             ("partition:3 fence:1 heal: check:", "was restarted"),
+            ("split:3 fence:1 heal: check:", "split"),
+            ("split:2 fence:1 heal: check:", "was restarted"),
             ("clock:3 fence:3 heal: check:", "was restarted"),
             ("partition:3 heal: fence:3 heal: check:", "was restarted"),
             ("partition:3 heal: check: ending: crash:3 heal: check:", "crash partition"),

@@ -1,12 +1,13 @@
 //! One injection as the definitions of challenges see it: whom it hit, how, and when.
 
+use deposed_checkers::Guarantee;
 use deposed_core::{FaultFamily, Instrument};
 use deposed_history::disturbance::{Disk, Processes};
 use deposed_history::{Effect, Injection};
 
 use super::checkpoint::disk_decides_from;
 use crate::orchestration::leak_free_until;
-use crate::{Assessment, Interval, SECOND};
+use crate::{Assessment, Finding, Interval, SECOND};
 
 /// The time before a fault in which a store may not yet have synced or replicated a write.
 const JUST_BEFORE: u64 = SECOND;
@@ -180,7 +181,7 @@ impl<'a> FaultWindow<'a> {
             lifted,
             end: healed.saturating_add(failover_time.max(RIGHT_AFTER)),
         };
-        if state == State::Paused {
+        if state == State::Paused && !may_have_two_leaders(assessment) {
             window.fenced_leader = fenced_leader(assessment, fault, before);
         }
         if window.strikes_storage {
@@ -218,6 +219,15 @@ impl<'a> FaultWindow<'a> {
     }
 }
 
+/// Returns whether the store has had two leaders in this run, or does not promise otherwise. Then it does not always
+/// power its old leader off first, and that it once did shows nothing.
+fn may_have_two_leaders(assessment: &Assessment<'_>) -> bool {
+    let shows_two =
+        |finding: &Finding<'_>| finding.kind.guarantees().contains(&Guarantee::OneLeader);
+    assessment.waivers.at_end().contains(Guarantee::OneLeader)
+        || assessment.findings.iter().any(shows_two)
+}
+
 /// Returns the node that led just `before` a fault, and the time of its power-off, if that answered the fault.
 fn fenced_leader(
     assessment: &Assessment<'_>,
@@ -233,16 +243,22 @@ fn fenced_leader(
     })
 }
 
-/// Returns whether an outage is the store's own power-off of a node that a fault had cut off or paused.
+/// Returns whether an outage is the store's own power-off of a node that was out of touch because of a fault.
+///
+/// In a partition either side may power the other off. Two nodes of the far side are still in touch.
 pub(super) fn is_fencing_for(outage: &Injection, fault: &Injection) -> bool {
     use FaultFamily::{Partition, Pause, Suspend};
     let healing = fault.heal.map_or(u64::MAX, |heal| heal.time);
-    outage.caused_by().is_some()
-        && outage.effect() == Effect::Proven
+    let Some(by) = outage.caused_by() else { return false };
+    let hit = fault.hit_nodes();
+    let is_out_of_touch = |node: &String| {
+        hit.contains(&node.as_str()) || hit.contains(&by) && fault.nodes.contains(node)
+    };
+    outage.effect() == Effect::Proven
         && outage.has(|disturbance| disturbance.processes == Processes::PoweredOff)
         && matches!(FaultFamily::of_injection(fault), Partition | Pause | Suspend)
         && (fault.begin.time..healing).contains(&outage.begin.time)
-        && outage.nodes.iter().any(|node| fault.nodes.contains(node))
+        && outage.nodes.iter().any(is_out_of_touch)
 }
 
 /// Returns the first time after the beginning of a fault at which one of its nodes got another container.
