@@ -5,7 +5,8 @@
 //! requests, which the driver never repeats.
 //!
 //! A partition is a subject too, and the offset of a record is its sequence number. Every consumer fetches all
-//! partitions, and starts at the offsets that were last committed to a subject beside each.
+//! partitions, and starts at the offsets that were last committed to a subject beside each. Only those are read
+//! up to a marker, since a poll may lag.
 //!
 //! | Error | Outcome |
 //! |---|---|
@@ -233,8 +234,8 @@ impl Stream {
         let mut reassigned = Vec::new();
         for partition in (0..STREAM_PARTITIONS).map(|number| format!("{stream}-{number}")) {
             if !positions.contains_key(&partition) {
-                let subject = format!("{}.{}", self.name, committed(&partition));
-                let last = self.fetch(json!({ "last_by_subj": subject })).await?;
+                // A fetch would be cheaper, but a leader that has been replaced answers it from its own replica.
+                let last = self.read(&committed(&partition)).await?.pop();
                 let start = last.map_or(Ok(1), |(_, body)| body.parse()).map_err(unknown)?;
                 positions.insert(partition.clone(), start);
                 reassigned.push(partition.clone());
