@@ -51,9 +51,9 @@ pub struct RunSummary {
     /// Its stalls of progress that may not be the store's doing, each as a clause.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stalls: Vec<String>,
-    /// The kinds of stall, such as `no-progress`, that are no violations only because it had no second one.
+    /// The kinds of stall, such as `no-progress`, that it had without an excuse, be it only once.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub single_stalls: BTreeSet<String>,
+    pub stall_kinds: BTreeSet<String>,
     /// The experiments that it began, in order.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub experiments: Vec<ExperimentRecord>,
@@ -77,16 +77,20 @@ pub struct RunSummary {
     pub figures: BTreeMap<Figure, f64>,
 }
 
-/// Returns the kinds of a run's single stalls. A stall while progress was waived has no gap, and is left out.
-fn single_stalls(results: &Results) -> BTreeSet<String> {
+/// Returns the kinds of a run's unexcused stalls. One while progress was waived is neither a violation nor a gap.
+fn stall_kinds(results: &Results) -> BTreeSet<String> {
     let mut kinds = BTreeSet::new();
     for (subject, stall) in results.recovery.stalls() {
         let is_its_gap = |gap: &Gap| {
             (gap.guarantee, gap.at_ms)
                 == (Some(Guarantee::Progress), Some(stall.from_ns / 1_000_000))
         };
-        if stall.doubt == Some(Doubt::Once) && results.unjudged.iter().any(is_its_gap) {
-            kinds.insert(subject.stall_kind().to_string());
+        let kind = subject.stall_kind().to_string();
+        let is_its_violation =
+            |found: &FindingRecord| found.is_violation() && found.signature.anomaly == kind;
+        let is_single = stall.doubt == Some(Doubt::Once) && results.unjudged.iter().any(is_its_gap);
+        if is_single || results.findings.iter().any(is_its_violation) {
+            kinds.insert(kind);
         }
     }
     kinds
@@ -112,7 +116,7 @@ impl RunSummary {
             gaps: results.gaps.clone(),
             unjudged: results.unjudged.clone(),
             stalls: stalls.map(Stall::describe).collect(),
-            single_stalls: single_stalls(results),
+            stall_kinds: stall_kinds(results),
             experiments: experiments_begun(&results.experiments, &results.injections),
             injections: results.injections.clone(),
             unsupported: results.unsupported.clone(),

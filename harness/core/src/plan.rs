@@ -62,7 +62,7 @@ pub struct Plan {
     pub limits: Limits,
     /// Whether to check during the run and stop at the first violation.
     pub fail_fast: bool,
-    /// In a replay, the kinds of stall, such as `no-progress`, that the original run had once. A single stall of
+    /// The kinds of stall, such as `no-progress`, that earlier trials of the same validation had. A single stall of
     /// such a kind is then a recurrence, and so a violation.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub earlier_stalls: BTreeSet<String>,

@@ -131,11 +131,12 @@ impl FindingGroup<'_> {
     /// Returns whether two different symptoms come only together: the simplest trial of each shows the other.
     ///
     /// A lost write and a lock that is granted twice after the same power loss are one finding, until a reduction of
-    /// either shows it alone.
+    /// either shows it alone. But a lost write is never reported under the title of a replica that lags.
     fn is_inseparable_from(&self, other: &Self) -> bool {
         let are_different = !self.is_same(other.main, other.simplest());
         let come_together = self.is_seen_in(other.simplest()) && other.is_seen_in(self.simplest());
-        !self.has_crash_message() && are_different && come_together
+        let is_as_bad = self.main.impact <= other.main.impact;
+        !self.has_crash_message() && are_different && come_together && is_as_bad
     }
 
     /// Returns whether two have the same symptom, and their faults do not tell them apart.

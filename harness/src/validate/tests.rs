@@ -1132,6 +1132,9 @@ fn symptoms_that_were_only_seen_together_are_one_finding() {
     let both = ["lost-element", "lease-overlap"];
     assert_eq!(findings_of(&[with(1, &both), with(2, &both)]).len(), 1);
     assert_eq!(findings_of(&[with(1, &both), with(2, &both[1..])]).len(), 2);
+    // The milder symptom must not lend its title to the worse one.
+    let records = [with(1, &["no-catch-up", "lost-element"])];
+    assert_eq!(findings_of(&records)[0].main.signature.anomaly, "lost-element");
 }
 
 #[test]
@@ -1699,7 +1702,7 @@ fn with_gaps(
                 outcome.run.gaps.push(Gap { impact: Impact::Operations, ..gap });
             }
             if gaps.iter().any(|&(_, guarantee)| guarantee == Guarantee::Progress) {
-                outcome.run.single_stalls.insert("no-progress".into());
+                outcome.run.stall_kinds.insert("no-progress".into());
             }
             outcome.run.unjudged = outcome.run.gaps.clone();
             outcome.end = end.clone();
@@ -1726,15 +1729,23 @@ fn an_oddity_is_played_again_and_then_leaves_no_doubt() {
 }
 
 #[test]
-fn only_the_replay_of_a_single_stall_is_told_of_it() {
+fn the_trials_after_a_single_stall_are_told_of_it() {
     let end = End::Checked { verdict: Verdict::Valid };
     let (records, replays) = with_gaps(&[(1, Guarantee::Progress)], GapCause::Store, &end);
     assert!(!replays.is_empty());
     let base = Plan { cluster: test_of("toy").plan.cluster, ..Plan::new("toy", 1) };
     for record in &records {
         let plan = TOY_STORE.plan(&record.trial.config, &base, 1);
-        assert_eq!(plan.earlier_stalls.contains("no-progress"), record.replay_of().is_some());
+        assert_eq!(plan.earlier_stalls.contains("no-progress"), record.number >= replays[0].number);
     }
+
+    // Once another trial has had such a stall, the first is no longer "seen once".
+    assert_eq!(scorecard(&records).judgement.seen_once.len(), 1);
+    let mut later = any_walk();
+    later.number = records.len() + 1;
+    later.outcome.as_mut().unwrap().run.stall_kinds.insert("no-progress".into());
+    let judgement = scorecard(&[records, vec![later]].concat()).judgement;
+    assert_eq!((judgement.doubts.len(), judgement.seen_once.len()), (1, 0));
 }
 
 #[test]

@@ -165,7 +165,13 @@ fn is_seen_elsewhere(gap: &Gap, trial: &CheckedTrial<'_>, all: &[CheckedTrial<'_
                 || is_another_stall(seen)
         })
     };
-    gap.cause != GapCause::Starved && all.iter().any(has_it)
+    // The second stall of a validation is a finding, and no gap.
+    let has_stalled = |other: &CheckedTrial<'_>| {
+        gap.guarantee == Some(Guarantee::Progress)
+            && other.number != trial.number
+            && !other.run.stall_kinds.is_disjoint(&trial.run.stall_kinds)
+    };
+    gap.cause != GapCause::Starved && all.iter().any(|other| has_it(other) || has_stalled(other))
 }
 
 /// Returns the gaps of a trial that are left after its replays among `all`.

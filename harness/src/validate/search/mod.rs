@@ -163,6 +163,9 @@ impl<'a> Search<'a> {
             if trial.is_alone && running.next().is_some() {
                 return None;
             }
+            if kind != Kind::Reduction {
+                trial.config.earlier_stalls = self.stalls_so_far();
+            }
             // These repeat an earlier trial, or are about the load itself.
             if matches!(kind, Kind::Reduction | Kind::Replay | Kind::FullLoad) {
                 return Some(trial);
@@ -174,6 +177,13 @@ impl<'a> Search<'a> {
             return Some(Trial { goes_on: goes_on || trial.goes_on, ..trial });
         }
         None
+    }
+
+    /// Returns the kinds of stall that the search has seen. One more of such a kind is no longer bad luck.
+    fn stalls_so_far(&self) -> BTreeSet<String> {
+        let own =
+            self.records.iter().filter(|record| record.trial.purpose.kind() != Kind::Reduction);
+        own.filter_map(Record::checked_run).flat_map(|run| run.stall_kinds.clone()).collect()
     }
 
     /// Returns the kinds of trial that are wanted, the most urgent first.

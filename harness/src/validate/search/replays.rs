@@ -79,9 +79,7 @@ impl Search<'_> {
         let around = first.at_ms.and_then(|time_ms| repetition(record, time_ms));
         let whole = || Trial { purpose, credits: Vec::new(), ..record.trial.clone() };
         // Alone, the machine's load is no explanation for what the replay sees.
-        let mut trial = Trial { is_alone: true, goes_on: true, ..around.unwrap_or_else(whole) };
-        trial.config.earlier_stalls.extend(run.single_stalls.iter().cloned());
-        Some(trial)
+        Some(Trial { is_alone: true, goes_on: true, ..around.unwrap_or_else(whole) })
     }
 }
 

@@ -6,7 +6,7 @@
 //! up](catch_up), or an idle store did not become [quiet].
 //!
 //! No finite history proves that a store would never have gone on. So a stall is a violation only
-//! if it recurs, within a run or in its replay, and leaves no [`Doubt`]. Otherwise it is a caveat, and the
+//! if it recurs, within a run or a validation, and leaves no [`Doubt`]. Otherwise it is a caveat, and the
 //! run can still be `valid`, unless writes stalled repeatedly and a busy machine is the only excuse.
 
 mod catch_up;
@@ -58,7 +58,7 @@ impl Stall {
     pub fn describe(&self) -> String {
         let doubt = match self.doubt {
             None => "",
-            Some(Doubt::Once) => ", but it did not recur",
+            Some(Doubt::Once) => ", but only once in this run",
             Some(Doubt::Aftereffect) => {
                 ", but it followed a fault whose effect may outlast its healing"
             }

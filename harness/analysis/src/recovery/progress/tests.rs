@@ -233,14 +233,14 @@ fn a_single_stall_is_left_for_a_validation_to_settle() {
 }
 
 #[test]
-fn one_stall_is_a_violation_in_the_replay_of_another_of_its_kind() {
-    let replaying = |kind: &str| {
+fn one_stall_is_a_violation_after_another_of_its_kind() {
+    let after = |kind: &str| {
         let mut story = stuck_after_restart(Story::new());
         story.plan.earlier_stalls.insert(kind.into());
         story.outcome()
     };
-    assert_eq!(replaying("no-progress"), "violated, 1 no-progress");
-    assert_eq!(replaying("no-catch-up"), "not tested, Once");
+    assert_eq!(after("no-progress"), "violated, 1 no-progress");
+    assert_eq!(after("no-catch-up"), "not tested, Once");
 }
 
 #[test]
