@@ -62,8 +62,8 @@ pub struct Plan {
     pub limits: Limits,
     /// Whether to check during the run and stop at the first violation.
     pub fail_fast: bool,
-    /// The kinds of stall, such as `no-progress`, that earlier trials of the same validation had. A single stall of
-    /// such a kind is then a recurrence, and so a violation.
+    /// The kinds of stall, such as `no-progress`, that earlier runs of the same validation or reduction had. A single
+    /// stall of such a kind is then a recurrence, and so a violation.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub earlier_stalls: BTreeSet<String>,
     /// Derived: software versions, added once the system is running.

@@ -158,7 +158,7 @@ fn config_of(plan: &Plan, run: &RunSummary) -> TrialConfig {
         concurrency: plan.load.concurrency,
         rate: plan.load.rate,
         op_timeout: None,
-        earlier_stalls: plan.earlier_stalls.clone(),
+        earlier_stalls: &plan.earlier_stalls | &run.stall_kinds,
         time,
         faults,
     }

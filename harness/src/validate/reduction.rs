@@ -89,7 +89,12 @@ pub(super) fn investigate<'a>(
         Vec::from_iter(records.iter().take_while(|record| record.trial.purpose != purpose));
     earlier.retain(|record| record.outcome.as_ref().is_some_and(|end| end.ended_after <= began));
     let from = |occurrence: &'a Record, violation| {
-        let config = &occurrence.trial.config;
+        // A shorter scenario may have room for only one stall, which then has to count.
+        let mut config = occurrence.trial.config.clone();
+        if let Some(run) = occurrence.checked_run() {
+            config.earlier_stalls.extend(run.stall_kinds.iter().cloned());
+        }
+        let config = &config;
         let played = occurrence.played();
         let unshared = if occurrence.number == first.number {
             unshared(finding, &earlier)

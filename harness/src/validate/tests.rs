@@ -1749,6 +1749,17 @@ fn the_trials_after_a_single_stall_are_told_of_it() {
 }
 
 #[test]
+fn one_stall_is_enough_in_the_reduction_of_several() {
+    let mut walk = any_walk();
+    let outcome = walk.outcome.as_mut().unwrap();
+    violate(outcome, "no-catch-up", |_| true);
+    outcome.run.stall_kinds.insert("no-catch-up".into());
+    let records = [walk];
+    let next = investigate(&findings_of(&records)[0], &records, &TOY_STORE).next;
+    assert!(next.unwrap().config.earlier_stalls.contains("no-catch-up"));
+}
+
+#[test]
 fn each_experiment_with_a_gap_has_its_own_replay() {
     let gaps = [(0, Guarantee::Progress), (3, Guarantee::Recovery)];
     let (records, replays) =

@@ -5,8 +5,8 @@
 //! requests, which the driver never repeats.
 //!
 //! A partition is a subject too, and the offset of a record is its sequence number. Every consumer fetches all
-//! partitions, and starts at the offsets that were last committed to a subject beside each. Only those are read
-//! up to a marker, since a poll may lag.
+//! partitions, and starts at the offsets that were last committed to a subject beside each. A poll may lag,
+//! but those offsets must not, so they are read up to a marker.
 //!
 //! | Error | Outcome |
 //! |---|---|

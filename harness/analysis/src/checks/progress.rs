@@ -25,7 +25,7 @@ impl Checker for Violations {
         for (subject, stall) in violations() {
             let times = violations().filter(|(other, _)| *other == subject).count();
             let recurrence = match times {
-                1 => "This has also happened in an earlier run".to_owned(),
+                1 => "An earlier run also had a stall of this kind".to_owned(),
                 _ => format!("This happened {times} times in the run"),
             };
             let Stall { summary, mut sentences, witness, .. } = stall.clone();

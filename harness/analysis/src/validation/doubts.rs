@@ -165,7 +165,7 @@ fn is_seen_elsewhere(gap: &Gap, trial: &CheckedTrial<'_>, all: &[CheckedTrial<'_
                 || is_another_stall(seen)
         })
     };
-    // The second stall of a validation is a finding, and no gap.
+    // A stall in a later trial is a finding, and no gap.
     let has_stalled = |other: &CheckedTrial<'_>| {
         gap.guarantee == Some(Guarantee::Progress)
             && other.number != trial.number

@@ -181,9 +181,8 @@ impl<'a> Search<'a> {
 
     /// Returns the kinds of stall that the search has seen. One more of such a kind is no longer bad luck.
     fn stalls_so_far(&self) -> BTreeSet<String> {
-        let own =
-            self.records.iter().filter(|record| record.trial.purpose.kind() != Kind::Reduction);
-        own.filter_map(Record::checked_run).flat_map(|run| run.stall_kinds.clone()).collect()
+        let runs = self.records.iter().filter_map(Record::checked_run);
+        runs.flat_map(|run| run.stall_kinds.clone()).collect()
     }
 
     /// Returns the kinds of trial that are wanted, the most urgent first.

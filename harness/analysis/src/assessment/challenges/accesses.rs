@@ -228,8 +228,9 @@ impl<'a> Accesses<'a> {
         let Some((leader, off)) = &window.fenced_leader else { return Vec::new() };
         let first_write = self.changes(window).map(|write| write.time.to).min();
         let before_off = Interval { from: window.during.from, to: *off };
+        // A write can take effect long before its reply, or without one.
         let may_have_written = self.pending_in(before_off).any(|access| {
-            !access.is_read() && access.asked != leader && access.call.outcome() == Outcome::Info
+            !access.is_read() && access.server != leader && access.call.outcome() != Outcome::Fail
         });
         if may_have_written || first_write.is_none_or(|written| written < *off) {
             return Vec::new();

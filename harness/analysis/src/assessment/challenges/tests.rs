@@ -349,6 +349,7 @@ fn a_leader_that_is_powered_off_before_its_successor_writes_has_been_challenged(
         for (from, to) in [
             ("fence:1 lead:2 write:2", "lead:2 write:2 fence:1"),
             ("fence:1", "write:2? fence:1"),
+            ("fence:1", "write:2( fence:1 ):"),
             ("fence:1", "fence:3"),
             ("pause:1", "no-lease: pause:1"),
             ("pause:1", "crash:1"),
