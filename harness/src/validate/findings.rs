@@ -31,7 +31,7 @@ pub(crate) struct FindingGroup<'a> {
     pub(super) main: &'a FindingRecord,
     /// Whether that [is exact](is_exact).
     pub(super) is_exact: bool,
-    /// The reduction trial that has shown it with the fewest families of faults.
+    /// The reduction trial that has shown it with the [least demands](demands_of).
     reduced: Option<&'a Record>,
     /// The injections that came before it in the simplest trial.
     causes: Vec<&'a Injected>,
@@ -68,6 +68,12 @@ pub(crate) fn group<'a>(records: &'a [Record], store: &Store) -> Vec<FindingGrou
 
 fn columns_of(injections: &[&Injected]) -> BTreeSet<Column> {
     injections.iter().map(|injection| injection.column()).collect()
+}
+
+/// Returns a key that puts fewer families of faults first, and then those without a crash point.
+fn demands_of(injections: &[&Injected]) -> (usize, bool) {
+    let columns = columns_of(injections);
+    (columns.len(), columns.contains(&Column::CrashPoints))
 }
 
 fn possible_columns_of(injections: &[&Injected]) -> BTreeSet<Column> {
@@ -229,8 +235,7 @@ impl<'a> FindingGroup<'a> {
                 && let Some(violation) = finding.violation_in(record)
             {
                 let causes = causes_in(record, violation);
-                if finding.reduced.is_none() || columns_of(&causes).len() < finding.columns().len()
-                {
+                if finding.reduced.is_none() || demands_of(&causes) < demands_of(&finding.causes) {
                     finding.reduced = Some(record);
                     finding.causes = causes;
                 }

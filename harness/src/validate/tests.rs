@@ -1353,6 +1353,19 @@ fn sightings_share_a_power_loss_although_one_had_it_at_a_crash_point() {
 }
 
 #[test]
+fn a_finding_that_recurs_without_its_crash_point_does_not_need_one() {
+    let mut records = [(1, true), (2, true), (3, false)].map(|(number, is_at_crash_point)| {
+        stale_read_after(number, &[&[(FaultFamily::PowerLoss, is_at_crash_point)]])
+    });
+    for record in &mut records[1..] {
+        record.trial.purpose = Purpose::Reduction { finding: FindingKey { trial: 1, position: 0 } };
+    }
+    let findings = findings_of(&records);
+    let finding = findings.iter().find(|finding| finding.key().trial == 1).unwrap();
+    assert_eq!(finding.columns(), [Column::Family(FaultFamily::PowerLoss)].into());
+}
+
+#[test]
 fn a_kill_long_before_a_sighting_says_little_about_its_cause() {
     use FaultFamily::{Clock, Crash, Damage, PowerLoss};
     let families_with = |last: FaultFamily| {
