@@ -274,7 +274,10 @@ impl<'a> FindingGroup<'a> {
     /// A complete reduction shows what it needs, and so explains the later occurrences that came after such faults. Any
     /// other was merged on a guess, and may be a second defect, with the same symptom or another.
     pub(super) fn possible_columns(&self, is_reduced: bool) -> Vec<(usize, BTreeSet<Column>)> {
-        let own = if is_reduced { BTreeSet::new() } else { possible_columns_of(&self.causes) };
+        let mut own = if is_reduced { BTreeSet::new() } else { possible_columns_of(&self.causes) };
+        if self.was_found_at_crash_point() {
+            own.insert(Column::CrashPoints);
+        }
         let mut by_trial = vec![(self.key.trial, own)];
         for &(record, violation) in &self.occurrences {
             let is_own_trial = record.number == self.key.trial || self.is_reduced_in(record);
@@ -289,6 +292,14 @@ impl<'a> FindingGroup<'a> {
             }
         }
         by_trial
+    }
+
+    /// Whether a fault that it needs first struck at a crash point. The store has then not survived its crash points,
+    /// even if the fault does the same at another time, or needs an admin operation beside it.
+    fn was_found_at_crash_point(&self) -> bool {
+        let is_needed = |cause: &Injected| self.causes.iter().any(|own| are_alike(own, cause));
+        let causes = causes_in(self.first, self.main);
+        causes.into_iter().any(|cause| cause.column() == Column::CrashPoints && is_needed(cause))
     }
 
     /// Whether all the faults that it needs came `earlier` than a sighting, and at least one of them `nearby`.

@@ -1363,6 +1363,8 @@ fn a_finding_that_recurs_without_its_crash_point_does_not_need_one() {
     let findings = findings_of(&records);
     let finding = findings.iter().find(|finding| finding.key().trial == 1).unwrap();
     assert_eq!(finding.columns(), [Column::Family(FaultFamily::PowerLoss)].into());
+    // But nothing that it breaks has held under crash points.
+    assert_eq!(finding.possible_columns(true)[0], (1, [Column::CrashPoints].into()));
 }
 
 #[test]
