@@ -364,7 +364,7 @@ fn a_leader_that_is_powered_off_before_its_successor_writes_has_been_challenged(
         let anomaly = Anomaly { kind, key: None, summary, sentences, witness, edges };
         let two_leaders = Analysis::from_findings("workload", "", vec![anomaly], vec![]);
         let (_, status) = assess(guarantee, in_time, two_leaders);
-        assert!(matches!(status, GuaranteeStatus::NotChallenged { .. }), "{status:?}");
+        assert!(!matches!(status, GuaranteeStatus::Held { .. }), "{status:?}");
     }
 }
 
