@@ -1764,6 +1764,22 @@ fn the_trials_after_a_single_stall_are_told_of_it() {
 }
 
 #[test]
+fn a_stall_that_its_replay_has_made_a_finding_is_not_played_a_third_time() {
+    let is_first = std::cell::Cell::new(true);
+    let records = simulate(0, |trial, outcome| {
+        if trial.purpose == Purpose::Baseline && is_first.take() {
+            let at_ms = Some(outcome.run.injections[0].begin_ms);
+            let gap = Gap::new("stalled").of(Guarantee::Progress);
+            outcome.run.unjudged = vec![Gap { impact: Impact::Availability, at_ms, ..gap }];
+        } else if matches!(trial.purpose, Purpose::Replay { .. }) {
+            violate(outcome, "no-progress", |_| true);
+        }
+    });
+    assert_eq!(records.iter().filter(|record| record.replay_of().is_some()).count(), 1);
+    assert!(scorecard(&records).judgement.doubts.is_empty());
+}
+
+#[test]
 fn one_stall_is_enough_in_the_reduction_of_several() {
     let mut walk = any_walk();
     let outcome = walk.outcome.as_mut().unwrap();

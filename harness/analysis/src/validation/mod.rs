@@ -14,7 +14,8 @@ mod tests;
 pub use crate::column::Column;
 pub use crate::injected::Injected;
 pub use doubts::{
-    TrialGap, follows_outage, is_replay_for, is_starved, open_gaps, recurs_in, tries_in,
+    TrialGap, follows_outage, is_convicted_in, is_replay_for, is_starved, open_gaps, recurs_in,
+    tries_in,
 };
 pub use judgement::{CheckedTrial, Judgement, Scope, UnfilledEntry, verdict_of_trial};
 pub use needs::FaultsNeeded;

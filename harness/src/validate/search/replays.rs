@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use deposed_analysis::Gap;
-use deposed_analysis::validation::{follows_outage, is_replay_for, open_gaps, recurs_in, tries_in};
+use deposed_analysis::validation::{
+    follows_outage, is_convicted_in, is_replay_for, open_gaps, recurs_in, tries_in,
+};
 
 use super::Search;
 use crate::campaign::TrialConfig;
@@ -62,6 +64,7 @@ impl Search<'_> {
         let original = self.original_of(record).filter(|original| !original.was_starved());
         let others = replays.iter().copied().chain(original).filter_map(Record::checked_run);
         let run = record.checked_run()?;
+        let replayed = replays.iter().copied().filter_map(Record::checked_run);
         let is_open = |gap: &&Gap| {
             let is_own = |replay: &&Record| is_replay_for(replay.replayed_experiment(), run, gap);
             let own = Vec::from_iter(self.replays_of(record).filter(is_own));
@@ -72,6 +75,7 @@ impl Search<'_> {
                 && tries.sum::<usize>() < ODDITY_ROUNDS
                 && !follows_outage(run, gap)
                 && !others.clone().any(|other| recurs_in(other, gap))
+                && !replayed.clone().any(|replay| is_convicted_in(replay, run, gap))
         };
         // One experiment at a time: those between two gaps would take long, and their faults could excuse what recurs.
         // A gap without a time needs the whole trial, which serves for the others too.
