@@ -159,7 +159,8 @@ fn facts(report: &Report<'_>) -> Vec<(&'static str, Text)> {
     let assumed = report.assumed();
     facts.extend((!assumed.is_empty()).then(|| ("Assumed", assumed.join(" ").into())));
     let stacks = &report.run.record.stacks;
-    facts.extend((!stacks.is_empty()).then(|| ("Stack traces", text::list(stacks).into())));
+    let dumps = format!("{}, from the end of the run, after any restarts", text::list(stacks));
+    facts.extend((!stacks.is_empty()).then(|| ("Stack traces", dumps.into())));
     facts.extend(report.upgrade_sentence().map(|upgrade| ("Upgrade", upgrade.into())));
     let unshown = report.verdict_caveats();
     facts.extend((!unshown.is_empty()).then(|| ("Not shown", unshown.join(" ").into())));
