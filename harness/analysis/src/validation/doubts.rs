@@ -124,17 +124,18 @@ fn kind_of(injected: &Injected) -> (&str, Column) {
 }
 
 /// Returns whether a replay has turned a gap of `run` into a finding. It also plays the experiment before the gap's,
-/// which may have a finding of its own, so each must have had the faults that preceded the other. Later faults caused
-/// neither, and may miss a store that is stuck.
+/// which may have a finding of its own, so the faults must be the same. Those that came later need not be, since they
+/// may miss a store that is stuck.
 pub fn is_convicted_in(replay: &RunSummary, run: &RunSummary, gap: &Gap) -> bool {
     let kinds_at = |run, time_ms| BTreeSet::from_iter(faults_at(run, time_ms).map(kind_of));
     let causes_at = |run, time_ms: Option<u64>| {
         let is_earlier = |fault: &&Injected| time_ms.is_none_or(|time| fault.begin_ms <= time);
         BTreeSet::from_iter(faults_at(run, time_ms).filter(is_earlier).map(kind_of))
     };
+    let causes = causes_at(run, gap.at_ms);
     findings_for(replay, gap).any(|found| {
-        causes_at(run, gap.at_ms).is_subset(&kinds_at(replay, found.observed_ms))
-            && causes_at(replay, found.observed_ms).is_subset(&kinds_at(run, gap.at_ms))
+        kinds_at(replay, found.observed_ms) == kinds_at(run, gap.at_ms)
+            || !causes.is_empty() && causes_at(replay, found.observed_ms) == causes
     })
 }
 

@@ -614,10 +614,11 @@ fn a_finding_of_a_replay_stands_only_for_an_oddity_under_the_same_faults() {
 
 #[test]
 fn a_fault_that_came_after_an_oddity_need_not_strike_in_the_replay_that_finds_it() {
-    for (partition_ms, doubts) in [(501, 0), (499, 1)] {
+    for (crash_ms, partition_ms, doubts) in [(0, 501, 0), (0, 499, 1), (501, 502, 1)] {
         let mut late = trial(Guarantee::Recovery, News::Held, &[Crash, Partition]);
         let gap = Gap::new("odd").of(Guarantee::Recovery);
         late.run.unjudged = vec![Gap { impact: Impact::Operations, at_ms: Some(500), ..gap }];
+        late.run.injections[0].begin_ms = crash_ms;
         late.run.injections[1].begin_ms = partition_ms;
         let stuck = trial(Guarantee::Recovery, News::Violated, &[Crash]);
         assert_eq!(judge(&[late, Trial { replay_of: Some(1), ..stuck }]).doubts.len(), doubts);
