@@ -119,10 +119,11 @@ fn a_fault_that_is_declined_is_left_out_and_listed_as_assumed() {
     assert!(plans_pauses());
     extend_description(&sandbox, |text| text + "[declines]\npause = 'the manual rules it out'");
     assert!(!plans_pauses());
-    sandbox.run("validate toy --budget 1s --jobs 1").exits(2);
+    sandbox.run("validate toy --budget 1s --jobs 1 --guarantee damage=false").exits(2);
     let page = fs::read_to_string(sandbox.results().join("validations/toy/latest/scorecard.html"))
         .unwrap();
     assert!(page.contains("The fault pause does not happen (the manual rules it out)"));
+    assert!(page.contains("files are damaged or lost") && !page.contains("No guarantee is waived"));
     extend_description(&sandbox, |text| text.replace("pause =", "paws ="));
     sandbox.run("validate toy --dry-run").exits(64).prints(&["unknown fault `paws`"]);
 }

@@ -125,6 +125,8 @@ impl Scorecard {
         let rows = rows.filter(|&guarantee| self.has_row(guarantee));
         let waived = titles(rows.clone().filter(|&guarantee| declared.waives(guarantee)));
         let mut sentences = assumptions::exceptions(declared);
+        // This waiver has no row, since it leaves faults out.
+        sentences.extend((!declared.damage).then(|| "No node's files are damaged or lost.".into()));
         if !waived.is_empty() {
             sentences.insert(0, format!("Waived: {waived}."));
         } else if sentences.is_empty() {
