@@ -101,6 +101,33 @@ fn a_cluster_that_shrinks_and_grows_again_exposes_a_wrong_majority() {
 }
 
 #[test]
+fn a_node_that_fails_while_it_joins_is_started_again_although_a_helper_lives() {
+    let sandbox = Sandbox::new();
+    let store = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/raftkv");
+    let read = |name: &str| std::fs::read_to_string(format!("{store}/{name}")).unwrap();
+    for name in ["client.py", "raftkv.py", "raftkv-admin"] {
+        sandbox.write(name, &read(name));
+    }
+    let fails_once =
+        "echo >>/tmp/starts; [ $(wc -l </tmp/starts) != 2 ] || { sleep 600 & exit 1; }";
+    let is_up = "bash -c ': </dev/tcp/{{ member.addr }}/{{ ports.client }}'";
+    let description = read("system.toml")
+        .replace("exec raftkv", &format!("{fails_once}\nexec raftkv"))
+        .replace("add = \"", &format!("start_first = true\nadd = \"{is_up} && "));
+    sandbox.write("system.toml", &description);
+    let steps = json!([
+        { "wait": "writes:10" },
+        { "inject": "remove-member:stopped:victim", "name": "out" },
+        { "wait": "fired:out" },
+        { "heal": "out" },
+        { "wait": "done:out" },
+    ]);
+    let scenario = json!({ "victim": "follower", "steps": steps });
+    let run = format!("run ./system.toml --lab-nodes 3 --scenario {scenario} --time 5m --rate 60");
+    sandbox.run(&run).prints(&["joined without its data"]);
+}
+
+#[test]
 fn a_scenario_that_ends_early_is_healed_and_not_valid() {
     let sandbox = Sandbox::new();
     let steps = json!([

@@ -165,7 +165,7 @@ impl Change {
                     Some(false) => {}
                     Some(true) if *phase == Phase::Leaving => {
                         self.start().await?;
-                        return Ok(Some(format!("{node} is still a member, and keeps its data")));
+                        return Ok(Some(format!("{node} is still a member, and was not wiped")));
                     }
                     _ => return Err(self.undecided(&poll)),
                 }
@@ -281,7 +281,7 @@ impl Change {
 
     async fn is_running(&self) -> Result<bool> {
         for service in services(&self.cx, &self.node)? {
-            if service.processes(&**self.cx.remote(&self.node)?).await?.is_empty() {
+            if !service.is_alive(&**self.cx.remote(&self.node)?).await? {
                 return Ok(false);
             }
         }
