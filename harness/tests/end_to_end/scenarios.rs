@@ -100,6 +100,7 @@ fn a_cluster_that_shrinks_and_grows_again_exposes_a_wrong_majority() {
     sandbox.run(&format!("{run} {flags}")).exits(1);
 }
 
+/// The node's second start fails and leaves a process behind, and only a node that is up can be added.
 #[test]
 fn a_node_that_fails_while_it_joins_is_started_again_although_a_helper_lives() {
     let sandbox = Sandbox::new();
@@ -108,11 +109,11 @@ fn a_node_that_fails_while_it_joins_is_started_again_although_a_helper_lives() {
     for name in ["client.py", "raftkv.py", "raftkv-admin"] {
         sandbox.write(name, &read(name));
     }
-    let fails_once =
+    let second_start_fails =
         "echo >>/tmp/starts; [ $(wc -l </tmp/starts) != 2 ] || { sleep 600 & exit 1; }";
     let is_up = "bash -c ': </dev/tcp/{{ member.addr }}/{{ ports.client }}'";
     let description = read("system.toml")
-        .replace("exec raftkv", &format!("{fails_once}\nexec raftkv"))
+        .replace("exec raftkv", &format!("{second_start_fails}\nexec raftkv"))
         .replace("add = \"", &format!("start_first = true\nadd = \"{is_up} && "));
     sandbox.write("system.toml", &description);
     let steps = json!([
@@ -123,8 +124,9 @@ fn a_node_that_fails_while_it_joins_is_started_again_although_a_helper_lives() {
         { "wait": "done:out" },
     ]);
     let scenario = json!({ "victim": "follower", "steps": steps });
-    let run = format!("run ./system.toml --lab-nodes 3 --scenario {scenario} --time 5m --rate 60");
+    let run = format!("run ./system.toml --lab-nodes 3 --scenario {scenario} --time 5m");
     sandbox.run(&run).prints(&["joined without its data"]);
+    sandbox.assert_proven_and_healed(&["remove-member"]);
 }
 
 #[test]

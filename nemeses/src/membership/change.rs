@@ -201,7 +201,7 @@ impl Change {
                         return self.stop().await.map(|()| None);
                     }
                 }
-                if !self.is_running().await? {
+                if !self.is_alive().await? {
                     *phase = restart;
                     return Err(FaultError::Contradicted(format!("{node} exited while joining")));
                 }
@@ -279,7 +279,7 @@ impl Change {
         Ok(())
     }
 
-    async fn is_running(&self) -> Result<bool> {
+    async fn is_alive(&self) -> Result<bool> {
         for service in services(&self.cx, &self.node)? {
             if !service.is_alive(&**self.cx.remote(&self.node)?).await? {
                 return Ok(false);
