@@ -105,6 +105,14 @@ def describe_topic(client, topic):
     raise Fail(f"the topic {topic} does not have {PARTITIONS} partitions")
 
 
+def leader_host(client, topic, number):
+    metadata = describe_topic(client, topic)
+    leader = metadata.brokers.get(metadata.topics[topic].partitions[number].leader)
+    if not leader:
+        raise Fail("LEADER_NOT_AVAILABLE")
+    return leader.host
+
+
 class Producer:
     """A producer, which is transactional if it has an identity."""
 
@@ -285,10 +293,7 @@ class Client:
     def stream_read(self, request):
         topic, number = located(request[0])
         self.reader = self.reader or kafka.Consumer(CONSUMING | {"group.id": PREFIX + "reader", "enable.partition.eof": True})
-        metadata = describe_topic(self.reader, topic)
-        leader = metadata.brokers.get(metadata.topics[topic].partitions[number].leader)
-        if not leader:
-            raise Fail("LEADER_NOT_AVAILABLE")
+        leader = leader_host(self.reader, topic, number)
         # Nothing is ever deleted, so a partition that begins later has lost records.
         self.reader.assign([TopicPartition(topic, number, kafka.OFFSET_BEGINNING)])
         records, error = [], None
@@ -300,7 +305,10 @@ class Client:
         if error.code() != KafkaError._PARTITION_EOF:
             is_damage = error.code() in (KafkaError._BAD_MSG, KafkaError.INVALID_MSG)
             raise Fail(("damaged: " if is_damage else "") + reason_of(error))
-        return Ok(value=[request[0], {"values": records}], node=node_at(leader.host))
+        # The driver follows a failover without a word, and the reply must not name a broker that has not served it.
+        if leader_host(self.reader, topic, number) != leader:
+            raise Fail("the leader has changed during the read")
+        return Ok(value=[request[0], {"values": records}], node=node_at(leader))
 
     def stream_txn(self, steps, aborts=False):
         commits = [step for step in steps if step[0] == "commit"]
