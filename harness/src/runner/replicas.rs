@@ -90,10 +90,10 @@ pub(super) async fn sample(
     }
 }
 
-/// Returns whether a service of a node has no process.
+/// Returns whether a service of a node is known to be dead.
 async fn is_dead(system: &dyn System, remote: &dyn Remote) -> bool {
     for service in system.services(remote.node()) {
-        if service.processes(remote).await.is_ok_and(|found| found.is_empty()) {
+        if matches!(service.is_alive(remote).await, Ok(false)) {
             return true;
         }
     }

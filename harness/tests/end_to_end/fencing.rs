@@ -27,8 +27,10 @@ fn poke_first_node() -> String {
 #[test]
 fn a_service_that_exits_on_purpose_is_started_again() {
     let sandbox = Sandbox::new();
-    write_poked_store(&sandbox, "echo fencing myself; exit 1");
-    sandbox.run(&poke_first_node()).exits(0).prints(&["exited on purpose", "n1 is ready"]);
+    for helper in ["", "sleep 600 &"] {
+        write_poked_store(&sandbox, &format!("{helper} echo fencing myself; exit 1"));
+        sandbox.run(&poke_first_node()).exits(0).prints(&["exited on purpose", "n1 is ready"]);
+    }
 }
 
 #[test]

@@ -54,7 +54,7 @@ impl OwnOutages {
         let mut down = Vec::new();
         // systemd restarts a unit, or not, as it is configured to.
         for service in services.iter().filter(|service| service.unit.is_none()) {
-            if service.processes(remote).await?.is_empty() {
+            if !service.is_alive(remote).await? {
                 down.push(service.name.as_str());
             }
         }
