@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::anyhow;
 use deposed_checkers::Verdict;
 use deposed_report::counted;
-use deposed_report::scorecard::Scorecard;
+use deposed_report::scorecard::{Omission, Scorecard};
 
 use super::baseline;
 use super::coverage::Coverage;
@@ -58,11 +58,12 @@ impl Validation {
         let claimant = claimant(format!("the validation {}", dir.manifest.plan.id), Some(left));
         let engine = &Engine::new(campaigns, pool, claimant)?;
 
-        let mut card = self.execute(engine, &mut dir, None, left)?;
-        for focus in [Focus::Verdict, Focus::Columns] {
-            if dir.manifest.has_default_budget
-                && card.judgement.interrupted.is_none()
-                && let Some(time) = extend_budget(campaigns, &dir, jobs, budget, focus)
+        let (focus, extensions) = stages(dir.manifest.has_default_budget, dir.manifest.focus);
+        let mut card = self.execute(engine, &mut dir, focus, left)?;
+        let default_budget = baseline.default_budget();
+        for &focus in extensions {
+            if card.judgement.interrupted.is_none()
+                && let Some(time) = extend_budget(campaigns, &dir, jobs, default_budget, focus)
             {
                 card = self.execute(engine, &mut dir, Some(focus), time)?;
             }
@@ -148,8 +149,16 @@ impl Validation {
         dir.manifest.focus = focus;
         dir.manifest.clock = Clock::start(Clock::used_by(&dir.records) + time, &dir.records);
         let mut announced = finding_keys(dir);
+        let mut has_announced_controls = false;
         let jobs = Jobs::PerCore(1, dir.manifest.plan.system.orchestrator);
         let stopped = run_with_status(engine, dir, jobs, "validating", |dir, is_due| {
+            // The user would rather repair the description now than read this on the scorecard.
+            if !has_announced_controls && let Some(controls) = dir.manifest.controls(&dir.records) {
+                has_announced_controls = true;
+                for Omission { what, why } in controls.omissions() {
+                    campaigns.note(&format!("a control has failed, so {what} are left out: {why}"));
+                }
+            }
             let keys = finding_keys(dir);
             if !is_due && keys.is_subset(&announced) {
                 return Ok(());
@@ -279,6 +288,20 @@ fn publish(
     Ok(card)
 }
 
+/// Returns the focus with which a validation goes on, and the extensions that its budget may still get. `last` is the focus
+/// that it had when it stopped. So one that is resumed takes the same course as one that was never stopped.
+const fn stages(
+    has_default_budget: bool,
+    last: Option<Focus>,
+) -> (Option<Focus>, &'static [Focus]) {
+    match last {
+        _ if !has_default_budget => (None, &[]),
+        Some(Focus::Verdict) => (last, &[Focus::Columns]),
+        Some(Focus::Columns) => (last, &[]),
+        _ => (None, &[Focus::Verdict, Focus::Columns]),
+    }
+}
+
 /// Returns the time that a default budget gets for what it has left open, if anything, and says so. It assumed that
 /// `jobs` trials would run at once.
 fn extend_budget(
@@ -327,5 +350,20 @@ fn announce(campaigns: &Campaigns, baseline: &baseline::Estimate, jobs: usize, b
              allows for all of it",
             humantime::format_duration(baseline.budget()).to_string().replace(' ', "")
         ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_validation_gets_the_same_extensions_however_often_it_is_resumed() {
+        let (first, all) = stages(true, None);
+        assert_eq!((first, all.len()), (None, 2));
+        for (index, &stopped_in) in all.iter().enumerate() {
+            assert_eq!(stages(true, Some(stopped_in)), (Some(stopped_in), &all[index + 1..]));
+            assert_eq!(stages(false, Some(stopped_in)), (None, &[][..]));
+        }
     }
 }

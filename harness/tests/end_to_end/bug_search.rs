@@ -74,7 +74,11 @@ fn a_finding_is_reported_reduced_and_repeated_and_its_validation_resumes() {
     write_store(&sandbox, ":", FORGETS_WRITES);
     sandbox.run("validate toy --resume").exits(4).prints(&["nothing to resume"]);
     let validate = "validate toy --jobs 1 --seed 1";
-    sandbox.run(&format!("{validate} --fail-fast")).exits(1).prints(&["FOUND", "scorecard.html"]);
+    sandbox.run(&format!("{validate} --fail-fast")).exits(1).prints(&[
+        "a control has failed",
+        "FOUND",
+        "scorecard.html",
+    ]);
     // The toy's client does without its node, which the controls have shown before the first trial.
     assert!(
         sandbox.scorecard("toy")["left_out"]
