@@ -29,8 +29,10 @@ const ANSWER_WAIT: Duration = Duration::from_millis(500);
 
 /// The number of attempts to heal after the run has ended.
 const FINAL_HEAL_ATTEMPTS: u32 = 4;
-/// The time without other faults in which a removed node has to join, besides a failover.
+/// The least time without other faults in which a removed node has to join, besides a failover.
 const JOIN_TIME: Duration = Duration::from_secs(30);
+/// The changes of membership that a return can take: a node that is killed while it joins is removed and added again.
+const JOIN_COMMANDS: u32 = 3;
 
 /// One fault while it is being injected and healed.
 pub(super) struct Driver<'a> {
@@ -164,7 +166,9 @@ impl<'a> Driver<'a> {
         self.fault.nemesis.before_healing().await;
         self.record(event, FaultAction::Heal, None).await;
         let locks = &self.run.locks;
-        let patience = JOIN_TIME + self.run.timing.failover_limit;
+        let command_time =
+            self.run.cx.system.membership().map_or(Duration::ZERO, |own| own.timeout);
+        let patience = JOIN_TIME.max(command_time * JOIN_COMMANDS) + self.run.timing.failover_limit;
         locks.begin_healing(self.index);
         let mut final_attempts = 0;
         let mut period = locks.healing_period();
