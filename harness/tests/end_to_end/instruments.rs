@@ -39,6 +39,26 @@ fn doctor_sees_each_instrument_that_does_not_respond() {
     ]);
 }
 
+/// As in a sharded store whose node n3 has led the key, nobody is served right after that node has gone.
+#[test]
+fn doctor_sees_a_client_that_leaves_its_node_only_after_a_failover() {
+    let listen = "exec perl -MIO::Socket::INET -e '
+        $socket = IO::Socket::INET->new(LocalPort => 7000, Listen => 99, ReuseAddr => 1);
+        system qq(echo $$ >/run/toy.pid); 1 while $socket->accept'";
+    let fail_at_first = "use IO::Socket::INET;
+        $missed = qq(.missed-$hello->{settings}{run});
+        if (IO::Socket::INET->new(qq($hello->{nodes}[2]{addr}:7000))) { unlink $missed }
+        else {
+            open my $count, '>>', $missed; syswrite $count, 'x';
+            @$reply{'type', 'error'} = ('info', 'no leader') if (-s $missed) <= 3;
+        }";
+    let sandbox = Sandbox::new();
+    toy::write_store(&sandbox, listen, fail_at_first);
+    let mut doctor = sandbox.deposed("doctor toy --lab-nodes 3");
+    let finished = Finished::of(doctor.env("TMPDIR", sandbox.dir.path()).output().unwrap());
+    finished.exits(3).prints(&["FAIL  node down", "named no other node"]);
+}
+
 /// Two rounds within one second agree, and the next second would pass for the effect of a write.
 #[test]
 fn doctor_sees_a_digest_that_changes_by_itself() {

@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use deposed_agent::disk::FindInData;
 use deposed_core::recovery::STABLE_READS;
-use deposed_core::{Client, Instrument, Primary, Remote, ServiceAction, StateDetail};
+use deposed_core::{Client, Instrument, Node, Primary, Remote, ServiceAction, StateDetail};
 use deposed_workloads::client::Marker;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
+use super::client::ReplacedClient;
 use super::faults::{Absence, under_fault};
 use super::{Outcome, RETRY_PAUSE, Subject, insist};
 use crate::event::Events;
@@ -116,6 +117,9 @@ impl Controls<'_> {
     }
 
     /// With a node down, its client must fail or name another server.
+    ///
+    /// In a sharded store the node may have led the key that is tried. Then even a driver that routes fails at
+    /// first. So a second client is asked for a key that the other nodes are known to serve.
     async fn client(&self) -> Outcome {
         let system = &self.subject.deployment.system;
         // Through a Service, nothing is taken for the work of a member that the reply does not name.
@@ -123,23 +127,29 @@ impl Controls<'_> {
             system.info().containers.as_ref().is_some_and(|own| own.service.is_some());
         let marker = self.subject.marker().filter(|_| self.may_inject && !has_service)?;
         let absence = self.subject.absence(1)?;
-        // Without a failover, a driver that routes goes on at once.
-        let node =
-            self.subject.client_nodes().await.into_iter().rfind(|node| system.is_replica(node))?;
+        let mut others = self.subject.client_nodes().await;
+        // The leaders come first, and are spared if possible.
+        let node = others.remove(others.iter().rposition(|node| system.is_replica(node))?);
         let name = &node.name;
-        let mut client = self.subject.client_of(&node);
-        // Such a driver finds the other nodes while its own still answers.
-        let _ = client.invoke(&marker.read).await;
-        let is_served_unnamed = async {
-            for op in [&marker.read, &marker.write] {
-                let is_served = client.invoke(op).await.is_ok();
-                if is_served && client.server().is_none_or(|server| server.node == &**name) {
-                    return true;
-                }
+        let [mut first, mut second] = [&node; 2].map(|node| self.subject.client_of(node));
+        // A driver that routes finds the other nodes while its own still answers.
+        for client in [&mut first, &mut second] {
+            let _ = client.invoke(&marker.read).await;
+        }
+        let hides_server = async {
+            if is_served_unnamed(&mut first, &marker, name).await {
+                return Ok(true);
             }
-            false
+            match self.marker_served_by(&others).await {
+                Ok(served) => Ok(is_served_unnamed(&mut second, &served, name).await),
+                Err(error) if self.promises_failover && others.len() + 1 >= FAILOVER_NODES_MIN => {
+                    Err(format!("while {name} was down, the other nodes did not serve: {error}"))
+                }
+                // A store that needs this node has no other server that a client could go to.
+                Err(_) => Ok(false),
+            }
         };
-        Some(match self.during(absence, name, is_served_unnamed).await {
+        Some(match self.during(absence, name, hides_server).await.flatten() {
             Ok(false) => {
                 Ok(format!("while {name} is down, its client fails or names another server"))
             }
@@ -149,6 +159,18 @@ impl Controls<'_> {
             )),
             Err(error) => Err(error),
         })
+    }
+
+    /// Returns a marker that one of `nodes` has taken within the time of an election.
+    async fn marker_served_by(&self, nodes: &[Node]) -> Result<Marker, String> {
+        let limit = if nodes.is_empty() { Duration::ZERO } else { self.subject.election_limit() };
+        // A new marker may be in another shard. One without replicas stays down.
+        let round = async || {
+            let marker = self.subject.marker().ok_or("the client has no markers")?;
+            self.subject.write_through(nodes, &marker).await?;
+            Ok(marker)
+        };
+        insist(limit, round).await
     }
 
     /// With the leader paused, the status query must name a successor.
@@ -314,6 +336,17 @@ impl Controls<'_> {
             .map_err(|error| format!("after {fault}, {error}"))?;
         Ok(seen)
     }
+}
+
+/// Returns whether a client of `node` can read or write a marker without naming another server.
+async fn is_served_unnamed(client: &mut ReplacedClient, marker: &Marker, node: &str) -> bool {
+    for op in [&marker.read, &marker.write] {
+        let is_served = client.invoke(op).await.is_ok();
+        if is_served && client.server().is_none_or(|server| server.node == node) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Finds an earlier and a later digest that differ at one position.

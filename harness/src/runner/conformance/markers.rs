@@ -30,17 +30,24 @@ impl Subject {
 
     /// Writes a marker through any node that takes it, and returns that node.
     pub(super) async fn write(&self, marker: &Marker) -> Result<Node, String> {
-        let round = async || {
-            let mut errors = Vec::new();
-            for node in self.client_nodes().await {
-                match self.client_of(&node).invoke(&marker.write).await {
-                    Ok(_) => return Ok(node),
-                    Err(error) => errors.push(format!("{}: {error}", node.name)),
-                }
-            }
-            Err(format!("cannot write: {}", errors.join("; ")))
-        };
+        let round = async || self.write_through(&self.client_nodes().await, marker).await;
         insist(self.election_limit(), round).await
+    }
+
+    /// Tries once to write a marker through each of `nodes`, and returns the first that takes it.
+    pub(super) async fn write_through(
+        &self,
+        nodes: &[Node],
+        marker: &Marker,
+    ) -> Result<Node, String> {
+        let mut errors = Vec::new();
+        for node in nodes {
+            match self.client_of(node).invoke(&marker.write).await {
+                Ok(_) => return Ok(node.clone()),
+                Err(error) => errors.push(format!("{}: {error}", node.name)),
+            }
+        }
+        Err(format!("cannot write: {}", errors.join("; ")))
     }
 
     /// Removes from `missing` the markers that a client can read. Stops at the first read that fails.

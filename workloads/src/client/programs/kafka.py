@@ -27,6 +27,8 @@ SESSION_MS = 6000
 POLL_SECONDS, POLLED_MAX = 0.05, 500
 # A send that has had to look for another leader has waited for at least this long.
 RETRY_SECONDS = 0.1
+# No broker is replaced before it has been silent for this long.
+SILENT_MICROSECONDS = 1_000_000
 REFUSALS = {"_FENCED", "PRODUCER_FENCED", "INVALID_PRODUCER_EPOCH", "ILLEGAL_GENERATION", "UNKNOWN_MEMBER_ID"}
 
 CONNECTION = {
@@ -162,12 +164,14 @@ class Producer:
 
     def leader(self, topic, number, is_in_doubt):
         """Returns the node to which the driver sends a partition's records. Only its statistics tell."""
-        for _ in range(3):
+        for attempt in range(3):
             if not is_in_doubt and self.statistics:
                 statistics = json.loads(self.statistics)
                 partition = statistics["topics"].get(topic, {}).get("partitions", {}).get(str(number), {})
                 for broker in statistics["brokers"].values():
-                    if broker["nodeid"] >= 0 and broker["nodeid"] == partition.get("leader"):
+                    # The driver may have left a silent broker since the statistics from before the send.
+                    is_current = attempt > 0 or 0 <= broker["rxidle"] < SILENT_MICROSECONDS
+                    if broker["nodeid"] >= 0 and broker["nodeid"] == partition.get("leader") and is_current:
                         return node_at(broker["nodename"].rpartition(":")[0])
             self.statistics, is_in_doubt = None, False
             while self.statistics is None and not is_late():

@@ -3,6 +3,7 @@
 //! A validation learns of such an instrument from its controls. A plain run adds no faults for that, but its
 //! own evidence may contradict the client. Say that a client's driver sends everything to the primary, and
 //! its replies name no server. Its reads then seem to come from a replica that is cut off, and to be fresh.
+//! The same holds if its replies name the wrong server.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +25,7 @@ impl FailedInstruments {
         windows: &[FaultWindow<'_>],
     ) -> Self {
         let mut failed = assessment.run.plan.system.failed_instruments.clone();
-        if client_leaves_its_node(assessment, accesses, windows) {
+        if client_hides_server(assessment, accesses, windows) {
             failed.insert(Instrument::Client);
         }
         Self(failed)
@@ -74,20 +75,23 @@ pub(crate) const fn missing_instrument(instrument: Instrument) -> &'static str {
     }
 }
 
-/// Returns whether an operation that names no server has succeeded although its own node cannot have served it.
-fn client_leaves_its_node(
+/// Returns whether the history contradicts what the client says, or leaves unsaid, about its servers.
+fn client_hides_server(
     assessment: &Assessment<'_>,
     accesses: &[Access<'_>],
     windows: &[FaultWindow<'_>],
 ) -> bool {
     let history = assessment.run.history;
-    let names_no_server = |call: &Call| Server::of(history.op(call.last_event())).is_none();
+    let system = &assessment.run.plan.system;
+    let named_server = |call: &Call| Server::of(history.op(call.last_event())).map(|of| of.node);
+    let names_no_server = |call: &Call| named_server(call).is_none();
     // A Service may lead to any member.
-    if assessment.run.plan.system.service.is_some() {
-        return history.calls().iter().all(names_no_server);
+    let has_service = system.service.is_some();
+    if has_service && history.calls().iter().all(names_no_server) {
+        return true;
     }
     // A store that allows stale reads may well commit on a node that is alone.
-    let needs_peers = assessment.run.plan.system.guarantees.linearizable_reads;
+    let needs_peers = system.guarantees.linearizable_reads && !has_service;
     if needs_peers && assessment.isolated_writes().iter().any(|(_, call)| names_no_server(call)) {
         return true;
     }
@@ -100,11 +104,11 @@ fn client_leaves_its_node(
             // A client may answer these from what its node has pushed to it before.
             let may_be_buffered =
                 matches!(access.function, Some(Function::Watch | Function::Dequeue));
+            let server = named_server(&access.call).or((!has_service).then_some(access.node));
             access.succeeded()
                 && !may_be_buffered
                 && access.time.to < pause.during.to
-                && paused.contains(&access.node)
-                && names_no_server(&access.call)
+                && server.is_some_and(|server| paused.contains(&server))
         })
     })
 }

@@ -618,3 +618,15 @@ fn through_a_service_a_read_reaches_the_server_of_its_session() {
         ],
     );
 }
+
+#[test]
+fn a_client_that_names_a_paused_server_is_not_trusted() {
+    let challenge = "read:3 served-by:1 partition:1 write:2 served-by:2 read:3! heal:";
+    assert_challenges(
+        LinearizableReads,
+        &[
+            (&format!("{challenge} wait:9 pause:3 read:2 served-by:2 heal:"), "partition"),
+            (&format!("{challenge} wait:9 pause:3 read:2 served-by:3 heal:"), "name its server"),
+        ],
+    );
+}
