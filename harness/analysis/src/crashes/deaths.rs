@@ -3,7 +3,6 @@
 use deposed_core::{Death, ExitStatus, Span};
 use deposed_history::Injection;
 
-use super::SHUTDOWN_NS;
 use crate::excuses::{Excuses, Symptom, failed_on, time};
 
 /// The time after a restart in which a process that served nothing counts as still starting.
@@ -58,20 +57,6 @@ pub(super) fn is_failed_start_in_storm(
         // A storm starts all services at once, whatever they depend on.
         death.dependent && lived.to_ns - lived.from_ns <= STARTING_NS || !served(lived)
     })
-}
-
-/// Returns the death that followed an announced shutdown, if it was an exit with an error that no fault had asked for.
-pub(super) fn announced_failure<'a>(
-    node: &str,
-    announced: Span,
-    all: &'a [Death],
-    excuses: &Excuses,
-) -> Option<&'a Death> {
-    let later = all.iter().filter(|death| death.node == node && death.seen_ns >= announced.to_ns);
-    let next = later.min_by_key(|death| death.seen_ns)?;
-    let has_failed = matches!(next.status, Some(ExitStatus::Code(code)) if code != 0);
-    let is_soon = next.at.from_ns.saturating_sub(announced.to_ns) <= SHUTDOWN_NS;
-    (has_failed && is_soon && !excuses.explain(Symptom::Exit, node, next.at)).then_some(next)
 }
 
 /// Returns the fault after which the process was starting when it died. `served` tells whether its

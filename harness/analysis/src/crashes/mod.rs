@@ -156,7 +156,6 @@ impl Crashes {
         let doubted = BTreeSet::new();
         let mut judge =
             Judge { plan, history, actions, experiments, excuses, scans, result, doubted };
-        judge.excuse_announced_exits(record);
         deaths.into_iter().for_each(|death| judge.death(death));
         judge.unready_nodes(record);
         excused.into_iter().for_each(|death| judge.excused_death(death));
@@ -212,23 +211,6 @@ struct Judge<'a> {
 }
 
 impl Judge<'_> {
-    /// Excuses the reports of a store that is giving up on purpose. It may log the same "fatal error" as in a crash.
-    fn excuse_announced_exits(&mut self, record: &RunRecord) {
-        let excuses = self.excuses;
-        let mut excused = Vec::new();
-        for Scan { log, reports, .. } in &mut self.scans {
-            let is_giving_up = |report: &mut CrashReport| {
-                let exit = report.after_shutdown.and_then(|announced| {
-                    deaths::announced_failure(&log.node, announced, &record.deaths, excuses)
-                });
-                exit.is_some_and(|exit| report.written.to_ns <= exit.seen_ns)
-                    && !report.lines.iter().any(|line| names_memory_error(&line.text))
-            };
-            excused.extend(reports.extract_if(.., is_giving_up).map(|report| logged(log, report)));
-        }
-        excused.into_iter().for_each(|crash| self.add_excused(crash));
-    }
-
     fn death(&mut self, death: &Death) {
         let Death { node, service, status, at, seen_ns, .. } = death;
         let restart =

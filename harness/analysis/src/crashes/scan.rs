@@ -29,8 +29,6 @@ pub(super) struct CrashReport {
     pub(super) cause: Option<usize>,
     /// Whether a fault excuses it for certain.
     pub(super) is_excused: bool,
-    /// The time of the last line before it that announced a stop on purpose.
-    pub(super) after_shutdown: Option<Span>,
 }
 
 /// The state of the search of one log.
@@ -108,15 +106,7 @@ impl<'a> Scan<'a> {
                     let pattern = pattern.clone();
                     let lines = vec![line.clone()];
                     let cause = is_cause.then_some(0);
-                    let after_shutdown = self.shutdowns.last().copied();
-                    self.reports.push(CrashReport {
-                        pattern,
-                        written,
-                        lines,
-                        cause,
-                        is_excused,
-                        after_shutdown,
-                    });
+                    self.reports.push(CrashReport { pattern, written, lines, cause, is_excused });
                     self.in_report = true;
                 } else if is_excused {
                     self.excused += 1;

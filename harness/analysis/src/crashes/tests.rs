@@ -224,26 +224,6 @@ fn a_line_that_announces_a_shutdown_accounts_for_one_death() {
 }
 
 #[test]
-fn a_fatal_error_between_an_announcement_and_its_exit_is_no_crash() {
-    let lines = &[(1.0, "demoting"), (3.0, "panic: giving up")];
-    Case { lines, deaths: &[(3.5, 1)], ..Case::default() }.gives("");
-    assert_eq!(Case { lines, deaths: &[(3.5, 1)], ..Case::default() }.search().excused, 1);
-    Case { lines, deaths: &[(2.0, 1)], ..Case::default() }.gives("crash");
-    Case { lines, deaths: &[(3.5, 0)], ..Case::default() }.gives("crash");
-    Case { lines, deaths: &[(3.5, 134)], ..Case::default() }.gives("crash");
-    Case { lines, deaths: &[(3.5, -1)], ..Case::default() }.gives("crash");
-    Case { lines, ..Case::default() }.gives("crash");
-    let deaths = &[(3.5, 1)];
-    let lines = &[(3.0, "panic: x"), (3.0, "demoting")];
-    Case { lines, deaths, ..Case::default() }.gives("crash");
-    let lines = &[(1.0, "demoting"), (3.0, "Traceback"), (3.0, "  'NoneType' object")];
-    Case { lines, deaths, ..Case::default() }.gives("crash");
-    let lines = &[(0.3, "demoting"), (0.4, "panic: x")];
-    Case { script: "stop:n1 heal:n1", lines, deaths: &[(0.5, 1)], ..Case::default() }
-        .gives("crash");
-}
-
-#[test]
 fn a_node_that_never_becomes_ready_cannot_restart_unless_it_may_be_waiting() {
     for (script, unready, expected) in [
         ("kill:n1 no-restart:n1", &["n1"][..], "cannot-restart"),
