@@ -147,6 +147,10 @@ impl Crashes {
                 let reason = format!("{} could not be searched for crashes: {error}", log.file);
                 result.gaps.push(Gap::new(reason).caused_by(GapCause::Records));
             }
+            scan.reports.retain(|report| {
+                !report.announces_shutdown
+                    || report.lines.iter().any(|line| names_memory_error(&line.text))
+            });
             result.gaps.extend(truncation(log, excuses));
             result.excused += scan.excused;
             result.unlisted += scan.unlisted;

@@ -29,6 +29,8 @@ pub(super) struct CrashReport {
     pub(super) cause: Option<usize>,
     /// Whether a fault excuses it for certain.
     pub(super) is_excused: bool,
+    /// Whether its first entry goes on to announce a stop on purpose, as the message of an exception may.
+    pub(super) announces_shutdown: bool,
 }
 
 /// The state of the search of one log.
@@ -97,6 +99,7 @@ impl<'a> Scan<'a> {
         if let Some(report) = open.filter(|report| report.continues_with(&line, written, pattern)) {
             report.cause = report.cause.or(is_cause.then_some(report.lines.len()));
             report.lines.push(line.clone());
+            report.announces_shutdown |= is_shutdown && report.is_one_entry();
         } else {
             self.in_report = false;
             if let Some(pattern) = pattern {
@@ -106,7 +109,14 @@ impl<'a> Scan<'a> {
                     let pattern = pattern.clone();
                     let lines = vec![line.clone()];
                     let cause = is_cause.then_some(0);
-                    self.reports.push(CrashReport { pattern, written, lines, cause, is_excused });
+                    self.reports.push(CrashReport {
+                        pattern,
+                        written,
+                        lines,
+                        cause,
+                        is_excused,
+                        announces_shutdown: false,
+                    });
                     self.in_report = true;
                 } else if is_excused {
                     self.excused += 1;
@@ -141,6 +151,11 @@ impl CrashReport {
             && self.lines.len() < REPORT_LINES_MAX
             && (pattern != Some(&self.pattern) || self.is_chained())
             && (!line.begins_entry() || has_banner)
+    }
+
+    /// Whether its lines are one entry for certain, which only a log with timestamps shows.
+    fn is_one_entry(&self) -> bool {
+        self.lines[0].begins_entry() && !self.lines[1..].iter().any(LogLine::begins_entry)
     }
 
     /// Whether Python has announced the traceback of a further exception.

@@ -224,6 +224,21 @@ fn a_line_that_announces_a_shutdown_accounts_for_one_death() {
 }
 
 #[test]
+fn a_fatal_error_is_no_crash_only_if_its_own_entry_announces_the_shutdown() {
+    let fatal = (3.0, "2026-01-01T00:00:03Z Halt");
+    let deaths = &[(3.5, 1)];
+    for (lines, expected) in [
+        (&[fatal, (3.0, "Exception: no peers")][..], ""),
+        (&[fatal, (3.0, "Exception: no peers"), (3.0, "Caused by: NullPointerException")], "crash"),
+        (&[fatal, (3.0, "2026-01-01T00:00:03Z no peers")], "crash"),
+        (&[(2.9, "demoting"), fatal], "crash"),
+        (&[(3.0, "panic: x"), (3.0, "demoting")], "crash"),
+    ] {
+        Case { lines, deaths, ..Case::default() }.gives(expected);
+    }
+}
+
+#[test]
 fn a_node_that_never_becomes_ready_cannot_restart_unless_it_may_be_waiting() {
     for (script, unready, expected) in [
         ("kill:n1 no-restart:n1", &["n1"][..], "cannot-restart"),
