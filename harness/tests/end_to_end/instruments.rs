@@ -39,24 +39,41 @@ fn doctor_sees_each_instrument_that_does_not_respond() {
     ]);
 }
 
-/// As in a sharded store whose node n3 has led the key, nobody is served right after that node has gone.
-#[test]
-fn doctor_sees_a_client_that_leaves_its_node_only_after_a_failover() {
+/// Expects `doctor` to refuse a client that never needs its node, but fails while n3 is down if `fails` holds.
+/// That is Perl, in which `$outages` counts the outages of n3, and `$requests` the requests in the present one.
+fn assert_routing_is_seen(fails: &str, on_node: &str) {
     let listen = "exec perl -MIO::Socket::INET -e '
         $socket = IO::Socket::INET->new(LocalPort => 7000, Listen => 99, ReuseAddr => 1);
         system qq(echo $$ >/run/toy.pid); 1 while $socket->accept'";
-    let fail_at_first = "use IO::Socket::INET;
+    let defect = "use IO::Socket::INET;
+        sub count { open my $tally, '>>', $_[0]; syswrite $tally, 'x'; -s $_[0] }
         $missed = qq(.missed-$hello->{settings}{run});
         if (IO::Socket::INET->new(qq($hello->{nodes}[2]{addr}:7000))) { unlink $missed }
         else {
-            open my $count, '>>', $missed; syswrite $count, 'x';
-            @$reply{'type', 'error'} = ('info', 'no leader') if (-s $missed) <= 3;
+            $requests = count($missed);
+            $outages = $requests == 1 ? count(qq($missed-times)) : -s qq($missed-times);
+            @$reply{'type', 'error'} = ('info', 'no leader') if FAILS;
         }";
     let sandbox = Sandbox::new();
-    toy::write_store(&sandbox, listen, fail_at_first);
-    let mut doctor = sandbox.deposed("doctor toy --lab-nodes 3");
+    toy::write_store(&sandbox, listen, &defect.replace("FAILS", fails));
+    let mut doctor = sandbox.deposed("doctor toy --lab-nodes 3 --step node-down");
     let finished = Finished::of(doctor.env("TMPDIR", sandbox.dir.path()).output().unwrap());
-    finished.exits(3).prints(&["FAIL  node down", "named no other node"]);
+    let seen = format!("while {on_node} was down, its client was served");
+    finished.exits(3).prints(&["FAIL  node down", &seen]);
+}
+
+/// As in a sharded store whose node n3 has led the key, nobody is served right after that node has gone.
+#[test]
+fn doctor_sees_a_client_that_leaves_its_node_only_after_a_failover() {
+    assert_routing_is_seen("$requests <= 3", "n3");
+}
+
+#[test]
+fn doctor_sees_a_client_that_routes_but_fails_when_its_own_node_has_led() {
+    let is_of_n3 = "$hello->{node}{name} eq 'n3'";
+    assert_routing_is_seen(&format!("{is_of_n3} && $outages == 1"), "n3");
+    // The lead returns to n3.
+    assert_routing_is_seen(is_of_n3, "n2");
 }
 
 /// Two rounds within one second agree, and the next second would pass for the effect of a write.

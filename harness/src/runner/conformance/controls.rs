@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::client::ReplacedClient;
 use super::faults::{Absence, under_fault};
-use super::{Outcome, RETRY_PAUSE, Subject, insist};
+use super::{Outcome, RETRY_PAUSE, Subject, insist, leaders_first};
 use crate::event::Events;
 use crate::runner::deployment::{Deployment, all, on_each};
 
@@ -118,8 +118,9 @@ impl Controls<'_> {
 
     /// With a node down, its client must fail or name another server.
     ///
-    /// In a sharded store the node may have led the key that is tried. Then even a driver that routes fails at
-    /// first. So a second client is asked for a key that the other nodes are known to serve.
+    /// Even a client that routes fails if its node was the leader: its route is stale, and it has nobody to ask for a
+    /// new one. So unless the node is known to follow, it is tried again, when it has lost the lead. And since it may
+    /// keep or regain the lead, another node is tried too.
     async fn client(&self) -> Outcome {
         let system = &self.subject.deployment.system;
         // Through a Service, nothing is taken for the work of a member that the reply does not name.
@@ -127,38 +128,66 @@ impl Controls<'_> {
             system.info().containers.as_ref().is_some_and(|own| own.service.is_some());
         let marker = self.subject.marker().filter(|_| self.may_inject && !has_service)?;
         let absence = self.subject.absence(1)?;
-        let mut others = self.subject.client_nodes().await;
-        // The leaders come first, and are spared if possible.
-        let node = others.remove(others.iter().rposition(|node| system.is_replica(node))?);
+        let leaders = self.subject.leaders().await;
+        let nodes = leaders_first(self.subject.deployment.client_nodes(), &leaders);
+        let mut replicas = nodes.iter().rev().filter(|node| system.is_replica(node));
+        let node = replicas.next()?;
+        let may_lead = leaders.is_empty() || leaders.iter().any(|leader| leader.node == *node);
+        let tried = match replicas.next() {
+            Some(other) if may_lead => vec![node, node, other],
+            _ => vec![node],
+        };
+        for (round, down) in tried.into_iter().enumerate() {
+            if round > 0 {
+                // A node that has just returned may not yet serve, and so tell a driver of the others.
+                let mut client = self.subject.client_of(node);
+                let read = async || client.invoke(&marker.read).await;
+                let _ = insist(self.subject.election_limit(), read).await;
+            }
+            if let Err(error) = self.client_needs(down, &nodes, &marker, absence).await {
+                return Some(Err(error));
+            }
+        }
+        Some(Ok(format!("while {} is down, its client fails or names another server", node.name)))
+    }
+
+    /// Takes one of `nodes` away, and fails if its client is served without naming another.
+    ///
+    /// The store may serve nobody at first. So a second client is asked for a key that the others are known to serve.
+    async fn client_needs(
+        &self,
+        node: &Node,
+        nodes: &[Node],
+        marker: &Marker,
+        absence: Absence,
+    ) -> Result<(), String> {
         let name = &node.name;
-        let [mut first, mut second] = [&node; 2].map(|node| self.subject.client_of(node));
+        let others = Vec::from_iter(nodes.iter().filter(|other| *other != node).cloned());
+        let [mut first, mut second] = [node; 2].map(|node| self.subject.client_of(node));
         // A driver that routes finds the other nodes while its own still answers.
         for client in [&mut first, &mut second] {
             let _ = client.invoke(&marker.read).await;
         }
         let hides_server = async {
-            if is_served_unnamed(&mut first, &marker, name).await {
+            if is_served_unnamed(&mut first, marker, name).await {
                 return Ok(true);
             }
             match self.marker_served_by(&others).await {
                 Ok(served) => Ok(is_served_unnamed(&mut second, &served, name).await),
-                Err(error) if self.promises_failover && others.len() + 1 >= FAILOVER_NODES_MIN => {
+                Err(error) if self.promises_failover && nodes.len() >= FAILOVER_NODES_MIN => {
                     Err(format!("while {name} was down, the other nodes did not serve: {error}"))
                 }
                 // A store that needs this node has no other server that a client could go to.
                 Err(_) => Ok(false),
             }
         };
-        Some(match self.during(absence, name, hides_server).await.flatten() {
-            Ok(false) => {
-                Ok(format!("while {name} is down, its client fails or names another server"))
-            }
-            Ok(true) => Err(format!(
+        if self.during(absence, name, hides_server).await?? {
+            return Err(format!(
                 "while {name} was down, its client was served and named no other node, so stale reads on a node \
                  that is cut off would go unseen: turn off the driver's discovery, or put `node` into every reply"
-            )),
-            Err(error) => Err(error),
-        })
+            ));
+        }
+        Ok(())
     }
 
     /// Returns a marker that one of `nodes` has taken within the time of an election.

@@ -35,7 +35,7 @@ const NODES: [&str; 3] = ["n1", "n2", "n3"];
 /// `watch:2:5-7` asks for the events after 5, and gets those up to 7. A lease lasts 2 s.
 /// `served-by:1` names the server of the last operation. The clients of such a script go through a Service.
 /// `replaced:1:2` says that the last fault lost n1, and was free of leaks for 2 s. With `own-client:`, any write may lock.
-/// With `no-lease:`, the store may have two leaders.
+/// With `no-lease:`, the store may have two leaders. With `service:`, the clients go through a Service.
 fn history(script: &str) -> History {
     let mut ops = Vec::new();
     let mut now = 0;
@@ -145,7 +145,7 @@ fn history(script: &str) -> History {
                 let cut: &FaultEvent = active.last().unwrap();
                 vec![FaultEvent { action: FaultAction::Hold, evidence, ..cut.clone() }.to_op()]
             }
-            "own-client" | "no-lease" => continue,
+            "own-client" | "no-lease" | "service" => continue,
             ")" => std::mem::take(&mut waiting),
             family @ ("partition" | "pause" | "crash" | "power-loss" | "disk-full" | "clock"
             | "storm" | "lost-replies" | "host-partition" | "fence" | "split") => {
@@ -237,6 +237,7 @@ fn assess(guarantee: Guarantee, script: &str, analysis: Analysis) -> (Verdict, G
     plan.system.failover_time = Some(Duration::from_secs(1));
     plan.system.writes_may_strand_locks = script.contains("own-client");
     plan.system.guarantees.lease = script.contains("no-lease").then_some(false);
+    plan.system.service = script.contains("service:").then(|| "primary".into());
     plan.required.failovers = Some(0);
     let calm = "write:1:x write:2:x write:3:x read:1:x read:2:x read:3:x";
     let history =
@@ -627,6 +628,13 @@ fn a_client_that_names_a_paused_server_is_not_trusted() {
         &[
             (&format!("{challenge} wait:9 pause:3 read:2 served-by:2 heal:"), "partition"),
             (&format!("{challenge} wait:9 pause:3 read:2 served-by:3 heal:"), "name its server"),
+            (
+                &format!("service: {challenge} wait:9 pause:3 read:2 served-by:3 heal:"),
+                "name its server",
+            ),
+            // A Service leads even the client of a paused node to another.
+            (&format!("service: {challenge} wait:9 pause:3 read:3 heal:"), "partition"),
+            (&format!("{challenge} wait:9 pause:3 read:3 heal:"), "name its server"),
         ],
     );
 }
