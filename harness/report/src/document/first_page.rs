@@ -1,7 +1,7 @@
 //! The first page: what happened when, what broke, how badly, under which fault, how reliably, and what prevents it.
 
 use deposed_analysis::{
-    FailoverCost, Finding, GuaranteeResult, GuaranteeStatus, Impact, NEARBY, Status,
+    FailoverCost, Finding, GuaranteeResult, GuaranteeStatus, Impact, Interval, NEARBY, Status,
 };
 use deposed_checkers::{AnomalyKind, Guarantee, Verdict};
 
@@ -243,7 +243,14 @@ fn what_broke(report: &Report<'_>, main: &Finding<'_>) -> String {
             .push(text::with_full_stop(&format!("Example: {}", text::cut(&example.summary, 200))));
     }
     let others = report.findings[1..].iter().filter(|other| other.status == Status::Violation);
-    let others: Vec<_> = others.map(phrase).collect();
+    let describe = |other: &Finding<'_>| {
+        let is_ambiguous = report.findings.iter().filter(|any| any.kind == other.kind).count() > 1;
+        match other.workload {
+            Some(workload) if is_ambiguous => format!("{} in {workload}", phrase(other)),
+            _ => phrase(other),
+        }
+    };
+    let others: Vec<_> = others.map(describe).collect();
     if !others.is_empty() {
         sentences.push(format!("Also: {}.", text::cut(&text::list(&others), 200)));
     }
@@ -293,7 +300,7 @@ fn faults_around(report: &Report<'_>, finding: &Finding<'_>) -> String {
         _ if finding.times.is_empty() => {
             "Unknown: the evidence comes from logs. See the timeline.".into()
         }
-        None => format!("No fault was active within {} of a witness.", duration(NEARBY)),
+        None => no_fault_nearby(report, finding),
         Some(first) if report.has_several_suspects(finding) => format!(
             "Unknown: it showed only when the replicas were compared. Any fault since {} at {} may be the cause.",
             fault::name(first),
@@ -318,6 +325,21 @@ fn faults_around(report: &Report<'_>, finding: &Finding<'_>) -> String {
             duration(first.begin.time),
         ),
     }
+}
+
+/// A store can take long to get over a fault, so the last one before a finding is a suspect all the same.
+fn no_fault_nearby(report: &Report<'_>, finding: &Finding<'_>) -> String {
+    let mut words = format!("No fault was active within {} of it.", duration(NEARBY));
+    let Some(time) = finding.observed() else { return words };
+    let earlier = report.faults.iter().filter(|fault| fault.begin.time <= time);
+    let distances = earlier.map(|fault| (fault, Interval::of_fault(fault).distance(time)));
+    if let Some((last, distance)) = distances.min_by_key(|&(_, distance)| distance)
+        && distance > NEARBY
+    {
+        let (name, distance) = (fault::name(last), duration(distance));
+        words += &format!(" The last before it, {name}, had ended {distance} earlier.");
+    }
+    words
 }
 
 /// Names the last crash point that was reached before a finding. A write is lost to a later fault.

@@ -71,6 +71,12 @@ fn a_healing_is_named_only_if_it_was_the_last_thing_before_the_anomaly() {
 }
 
 #[test]
+fn the_last_fault_is_named_even_if_it_had_ended_long_before() {
+    let page = stale_read(&[("pause", 1_000), ("kill", 3_000)], 20_000).file("report.md");
+    assert!(page.contains("The last before it, kill n1, had ended 1"), "{page}");
+}
+
+#[test]
 fn a_divergence_is_not_put_down_to_the_last_fault() {
     let mut sample = stale_read(&[("partition", 1_000), ("kill", 3_000)], 5_000);
     sample.checks[0].analysis.anomalies[0].kind = AnomalyKind::ReplicaDivergence;
