@@ -1,6 +1,5 @@
 //! Undoing whatever faults a node has, without knowing the run that injected them.
 
-use std::fs;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -11,7 +10,7 @@ use crate::network::remove_stray_rules;
 use crate::session::Session;
 use crate::state_dir::own_program;
 use crate::sys::tool::Tool;
-use crate::sys::{files, process_tree};
+use crate::sys::{files, process_tree, procfs};
 use crate::watchdog::has_watchdog;
 use crate::{Journal, Lease, Record, Request, Result, Spec, StateDir, store_build};
 
@@ -112,8 +111,7 @@ fn retire_other_versions(state: &StateDir) -> Result<()> {
     for other in others {
         // One that fails may have met the records of this version, which heals next.
         let _ = Tool::new(&other.to_string_lossy()).args(["heal"]).run();
-        let runs_it =
-            |pid: &u32| fs::read_link(format!("/proc/{pid}/exe")).is_ok_and(|exe| exe == other);
+        let runs_it = |pid: &u32| procfs::program(pid).is_some_and(|program| program == other);
         if !process_tree::all_pids().iter().any(runs_it) {
             files::remove(&other)?;
         }

@@ -39,11 +39,10 @@ impl Request for DescribeHost {
     type Reply = HostFacts;
 
     fn execute(self, _: &Session, _: Vec<u8>) -> Result<HostFacts> {
-        let read = |path| fs::read_to_string(path).unwrap_or_default().trim().to_owned();
-        let release = read("/etc/os-release");
+        let release = fs::read_to_string("/etc/os-release").unwrap_or_default();
         let os = release.lines().find_map(|line| line.strip_prefix("PRETTY_NAME="));
         Ok(HostFacts {
-            kernel: format!("Linux {}", read("/proc/sys/kernel/osrelease")),
+            kernel: format!("Linux {}", procfs::kernel_setting("osrelease")),
             os: os.unwrap_or_default().trim_matches(['"', '\'']).to_owned(),
             boot_id: procfs::boot_id().unwrap_or_default(),
             cgroups: cgroup_mount("pids"),

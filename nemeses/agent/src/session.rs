@@ -16,7 +16,7 @@ use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 
 use crate::sys::pid_file::PidFile;
-use crate::sys::procfs::status_field;
+use crate::sys::procfs::{program, status_field};
 use crate::sys::{files, process_tree};
 use crate::{AgentError, Process, Result, StateDir};
 
@@ -167,10 +167,6 @@ fn started_in(directory: &Path) -> impl Iterator<Item = Started> {
     files::entries(&directory.join("started"))
         .into_iter()
         .filter_map(|path| files::read_json(&path))
-}
-
-fn program(pid: u32) -> Option<PathBuf> {
-    fs::read_link(format!("/proc/{pid}/exe")).ok()
 }
 
 /// Lists the programs that a session's server is waiting for, such as a stop command. Its other children are

@@ -5,12 +5,12 @@
 
 use std::fs;
 use std::io::{self, BufRead, Write};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use deposed_agent::procfs;
 use nix::unistd::setsid;
 use serde::{Deserialize, Serialize};
 
@@ -122,7 +122,7 @@ pub(crate) fn main() -> ! {
 /// Returns the prefix of the cgroups of labs in this PID namespace. Containers and batch jobs may
 /// share a parent cgroup, but cannot see whether each other's sweepers are alive.
 fn group_prefix() -> String {
-    let namespace = fs::metadata("/proc/self/ns/pid").map_or(0, |namespace| namespace.ino());
+    let namespace = procfs::namespace("self", "pid").unwrap_or(0);
     format!("deposed.lab-{namespace}-")
 }
 

@@ -7,6 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use deposed_agent::procfs;
 use nix::mount::{MsFlags, mount};
 
 use crate::error::{Context, LabError};
@@ -65,15 +66,12 @@ pub(crate) fn mount_in_node() -> Result<(), LabError> {
 
 /// Returns the directory of this process's cgroup, if the host has a writable cgroup v2.
 fn current() -> Option<PathBuf> {
-    let mounts = fs::read_to_string("/proc/thread-self/mounts").ok()?;
-    let root = mounts.lines().find_map(|line| match Vec::from_iter(line.split(' '))[..] {
-        [_, root, "cgroup2", options, ..] if options.starts_with("rw") => Some(Path::new(root)),
-        _ => None,
-    })?;
-    let memberships = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let mut mounts = procfs::mounts("thread-self").ok()?.into_iter();
+    let root = mounts.find(|mount| mount.kind == "cgroup2" && !mount.has_option("ro"))?.point;
+    let memberships = procfs::read("self", "cgroup");
     let own = memberships.lines().find_map(|line| Some(root.join(line.strip_prefix("0::/")?)));
     // A container may have only its own cgroup mounted.
-    Some(own.filter(|path| path.is_dir()).unwrap_or_else(|| root.into()))
+    Some(own.filter(|path| path.is_dir()).unwrap_or(root))
 }
 
 /// Chooses the path of a node's cgroup, mounting cgroup v2 privately if the host has not.

@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use chrono::{DateTime, Utc};
 use deposed_agent::claim::{Claimant, Claims};
+use deposed_agent::procfs;
 
 /// The environment variable in which a command passes its [`Claimant`] to its child processes, as JSON.
 pub(crate) const CLAIM_VARIABLE: &str = "DEPOSED_CLAIM";
@@ -32,8 +33,8 @@ fn person() -> String {
     let named =
         ["SUDO_USER", "USER", "LOGNAME"].into_iter().find_map(|name| std::env::var(name).ok());
     let account = || Some(nix::unistd::User::from_uid(nix::unistd::getuid()).ok()??.name);
-    let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    format!("{}@{}", named.or_else(account).unwrap_or_default(), machine.trim())
+    let machine = procfs::kernel_setting("hostname");
+    format!("{}@{machine}", named.or_else(account).unwrap_or_default())
 }
 
 /// Words the claims on a node as a predicate: `claimed by the suite nightly of ann@ci, until about …`.

@@ -4,6 +4,7 @@
 use std::net::{IpAddr, ToSocketAddrs};
 use std::path::Path;
 
+use deposed_agent::procfs;
 use deposed_core::Node;
 use nix::unistd::{Uid, User};
 
@@ -167,7 +168,7 @@ impl Resolver<'_> {
         let uid = Uid::current();
         let local_user =
             User::from_uid(uid).ok().flatten().map(|user| user.name).unwrap_or_default();
-        let local_host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        let local_host = procfs::kernel_setting("hostname");
         let tokens = [
             ('h', host),
             ('p', &port_text),
@@ -177,8 +178,8 @@ impl Resolver<'_> {
             ('d', &home_text),
             ('u', &local_user),
             ('i', &uid.to_string()),
-            ('l', local_host.trim()),
-            ('L', local_host.trim().split('.').next().unwrap_or_default()),
+            ('l', &local_host),
+            ('L', local_host.split('.').next().unwrap_or_default()),
         ];
         let path = |text: &str| env.path(Path::new(&expand(text, &tokens, str::to_owned)), home);
         // OpenSSH skips configured files that do not exist.

@@ -9,13 +9,13 @@
 //! A call that tells what is left of its wait does so by the thread's clock, too. Timers that are already
 //! set, `alarm`, timeouts of sockets and io_uring are not converted.
 
-use std::fs;
 use std::io;
 
 use libc::{CLOCK_MONOTONIC, CLOCK_REALTIME, clockid_t};
 
 use super::page::{ClockKind, ClockPage, Setting, kernel_ns};
 use super::time_field::{Layout, TimeField};
+use crate::sys::procfs;
 use crate::sys::ptrace::{self, Tid};
 
 const RESTART: u64 = libc::SYS_restart_syscall as u64;
@@ -161,12 +161,11 @@ fn remainder(tid: Tid, number: u64, arguments: [u64; 6], result: i64) -> Option<
 }
 
 fn clock_of_timerfd(tid: Tid, descriptor: u64) -> Option<clockid_t> {
-    let info = fs::read_to_string(format!("/proc/{tid}/fdinfo/{}", descriptor as i32)).ok()?;
-    info.lines().find_map(|line| line.strip_prefix("clockid:")?.trim().parse().ok())
+    procfs::descriptor_field(tid, descriptor as i32, "clockid")?.parse().ok()
 }
 
 pub(super) fn clock_of_timer(tid: Tid, timer: u64) -> Option<clockid_t> {
-    let timers = fs::read_to_string(format!("/proc/{tid}/timers")).ok()?;
+    let timers = procfs::read(tid, "timers");
     let heading = format!("ID: {}", timer as i32);
     let mut lines = timers.lines().skip_while(|line| *line != heading);
     lines.find_map(|line| line.strip_prefix("ClockID:")?.trim().parse().ok())

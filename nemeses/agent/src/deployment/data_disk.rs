@@ -14,9 +14,9 @@ use super::id::RECORDS_DIR;
 use super::record::directories::OwnedDirectory;
 use super::record::{self, Record};
 use crate::session::Session;
-use crate::sys::files;
-use crate::sys::machine::{self, DiskSpace, is_mount_point};
+use crate::sys::machine::{DiskSpace, is_mount_point};
 use crate::sys::tool::Tool;
+use crate::sys::{files, procfs};
 use crate::{AgentError, Request, Result};
 
 /// The directory that holds the data of a store by default.
@@ -88,7 +88,7 @@ impl Request for MakeDataDisk {
 impl MakeDataDisk {
     fn choose_size(&self) -> std::result::Result<u64, String> {
         let root = Path::new(DATA_ROOT);
-        let mounts = machine::mounts().map_err(|error| error.to_string())?;
+        let mounts = procfs::mounts("self").map_err(|error| error.to_string())?;
         if root.is_symlink()
             || mounts.iter().any(|mount| mount.point.starts_with(root))
             || holds_files()

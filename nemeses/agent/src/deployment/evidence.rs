@@ -114,14 +114,10 @@ impl Request for ListProcessesUsing {
 }
 
 fn files_of(pid: u32) -> Vec<PathBuf> {
-    let read = |name| procfs::read(pid, name);
-    let mut paths = Vec::new();
-    paths.extend(
-        read("maps").lines().filter_map(|line| Some(PathBuf::from(&line[line.find('/')?..]))),
-    );
-    let descriptors = files::entries(format!("/proc/{pid}/fd").as_ref());
-    paths.extend(descriptors.iter().filter_map(|descriptor| fs::read_link(descriptor).ok()));
-    let command_line = read("cmdline");
+    let mappings = procfs::mappings(pid, "maps").unwrap_or_default();
+    let mut paths = Vec::from_iter(mappings.into_iter().filter_map(procfs::Mapping::file));
+    paths.extend(procfs::descriptors(pid).into_iter().flat_map(fs::read_link));
+    let command_line = procfs::read(pid, "cmdline");
     let mut words = command_line.split('\0');
     paths.extend(words.next().map(PathBuf::from));
     paths.extend(words.find(|word| !word.starts_with('-')).map(PathBuf::from));

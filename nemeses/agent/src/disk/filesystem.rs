@@ -10,7 +10,7 @@ use nix::mount::{MsFlags, mount, umount};
 use serde::{Deserialize, Serialize};
 
 use crate::StateDir;
-use crate::sys::procfs;
+use crate::sys::procfs::{self, Mount};
 
 /// A mounted file system on a block device.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,34 +25,6 @@ pub(super) struct FileSystem {
 
 /// The directories searched for a device node.
 const DEVICES: [&str; 3] = ["/dev", "/dev/mapper", "/dev/block"];
-
-/// A line of `/proc/self/mountinfo`, as far as it matters.
-struct MountInfo<'a> {
-    device: (u64, u64),
-    root: &'a str,
-    point: String,
-    options: &'a str,
-    kind: &'a str,
-    source: &'a str,
-    super_options: &'a str,
-}
-
-fn parse_line(line: &str) -> Option<MountInfo<'_>> {
-    let (mount, file_system) = line.split_once(" - ")?;
-    let mount: Vec<&str> = mount.split(' ').collect();
-    let mut file_system = file_system.split(' ');
-    let (major, minor) = mount.get(2)?.split_once(':')?;
-    Some(MountInfo {
-        device: (major.parse().ok()?, minor.parse().ok()?),
-        root: mount.get(3)?,
-        // Blanks in paths are written as octal numbers; there are hardly any other escapes.
-        point: mount.get(4)?.replace("\\040", " "),
-        options: mount.get(5)?,
-        kind: file_system.next()?,
-        source: file_system.next()?,
-        super_options: file_system.next()?,
-    })
-}
 
 /// Finds the device node with the given major and minor number.
 fn device_node(source: &str, number: (u64, u64)) -> Option<PathBuf> {
@@ -118,34 +90,31 @@ impl FileSystem {
 
     fn of(path: &Path) -> Result<Self, String> {
         let path = path.ancestors().find_map(|dir| dir.canonicalize().ok()).unwrap_or_default();
-        let text = fs::read_to_string("/proc/self/mountinfo").map_err(|error| error.to_string())?;
+        let mounts = procfs::mounts("self").map_err(|error| error.to_string())?;
         // Of several mounts at one point, the last is visible.
-        let lines = text.lines().filter_map(parse_line);
-        let found = lines
-            .filter(|line| path.starts_with(&line.point))
-            .max_by_key(|line| line.point.len())
+        let Mount { device, root, point, kind, source, options, super_options } = mounts
+            .into_iter()
+            .filter(|mount| path.starts_with(&mount.point))
+            .max_by_key(|mount| mount.point.as_os_str().len())
             .ok_or("it is on no file system")?;
-        let point = found.point.clone();
-        let kind = found.kind;
-        if point == "/" || found.root != "/" {
+        if point == Path::new("/") || root != "/" {
             return Err(format!(
                 "{} is on a shared file system; give the store a dedicated file system",
                 path.display()
             ));
         }
-        if !matches!(kind, "ext4" | "xfs") {
-            return Err(format!("{point} is {kind}, but only ext4 and xfs are supported"));
+        let shown = point.display();
+        if !matches!(&*kind, "ext4" | "xfs") {
+            return Err(format!("{shown} is {kind}, but only ext4 and xfs are supported"));
         }
-        let device = device_node(found.source, found.device)
-            .ok_or_else(|| format!("no device node of {point} is found below /dev"))?;
-        let options = (found.options.to_owned(), found.super_options.to_owned());
-        Ok(Self { point: point.into(), kind: kind.to_owned(), device, options })
+        let device = device_node(&source, device)
+            .ok_or_else(|| format!("no device node of {shown} is found below /dev"))?;
+        Ok(Self { point, kind, device, options: (options, super_options) })
     }
 
     /// Returns whether anything is mounted at the mount point.
     pub(super) fn is_mounted(&self) -> bool {
-        let text = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-        text.lines().filter_map(parse_line).any(|line| Path::new(&line.point) == self.point)
+        procfs::mounts("self").unwrap_or_default().iter().any(|mount| mount.point == self.point)
     }
 
     /// Returns whether the device is still claimed, as it is by a mount in any namespace.
@@ -166,11 +135,8 @@ impl FileSystem {
         let own = fs::metadata(&self.point).ok()?.dev();
         let on_it = |path: PathBuf| fs::metadata(path).is_ok_and(|found| found.dev() == own);
         let uses = |pid: &u32| {
-            let dir = PathBuf::from(format!("/proc/{pid}"));
-            let files = fs::read_dir(dir.join("fd")).into_iter().flatten().flatten();
-            on_it(dir.join("cwd"))
-                || on_it(dir.join("exe"))
-                || files.map(|entry| entry.path()).any(on_it)
+            let links = ["cwd", "exe"].map(|link| PathBuf::from(format!("/proc/{pid}/{link}")));
+            links.into_iter().chain(procfs::descriptors(pid)).any(on_it)
         };
         // Evaluate `known` last, so that it covers children forked during the scan.
         procfs::pids().filter(uses).find(|pid| !known(*pid))
@@ -221,16 +187,6 @@ impl FileSystem {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn parses_mountinfo_lines() {
-        let line = "36 35 7:12 / /var/lib/my\\040data rw,noatime shared:1 - ext4 /dev/loop12 rw,x";
-        let read = parse_line(line).unwrap();
-        assert_eq!((read.device, read.root, &*read.point), ((7, 12), "/", "/var/lib/my data"));
-        assert_eq!((read.options, read.kind, read.source), ("rw,noatime", "ext4", "/dev/loop12"));
-        assert_eq!(read.super_options, "rw,x");
-        assert!(parse_line("36 35 7:12 / /x rw").is_none());
-    }
 
     #[test]
     fn root_and_virtual_file_systems_are_refused() {

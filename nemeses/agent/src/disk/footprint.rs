@@ -12,6 +12,7 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 
 use crate::member::with_store_files;
+use crate::sys::procfs;
 use crate::{Observation, Process};
 
 /// The unit of [`Process::start_ticks`].
@@ -79,8 +80,7 @@ impl Footprint {
 
 /// Iterates over the links in `/proc/PID/fd`, except the standard streams.
 pub(super) fn descriptors(processes: &[Process]) -> impl Iterator<Item = PathBuf> {
-    let lists = processes.iter().map(|p| fs::read_dir(format!("/proc/{}/fd", p.pid)));
-    let links = lists.flatten().flatten().flatten().map(|entry| entry.path());
+    let links = processes.iter().flat_map(|process| procfs::descriptors(process.pid));
     links.filter(|link| !["0", "1", "2"].iter().any(|stream| link.ends_with(stream)))
 }
 

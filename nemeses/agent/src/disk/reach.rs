@@ -12,6 +12,7 @@ use wildmatch::WildMatch;
 use super::footprint::{descriptors, find_file, is_written, start_time};
 use crate::image::{self, Mount};
 use crate::member::with_store_files;
+use crate::sys::procfs::{Mapping, mappings};
 use crate::trace::operation::TRANSIENT;
 use crate::{Observation, Process};
 
@@ -60,12 +61,11 @@ impl Reach {
     fn shared_mappings(&self) -> Vec<PathBuf> {
         let mut links = Vec::new();
         for Process { pid, .. } in &self.processes {
-            let maps = fs::read_to_string(format!("/proc/{pid}/maps")).unwrap_or_default();
-            for (range, _) in maps.lines().filter_map(|line| line.split_once(" rw-s ")) {
-                // Unlike `maps`, the names of the links have no leading zeros.
-                let ends: Vec<_> =
-                    range.split('-').map(|end| end.trim_start_matches('0')).collect();
-                links.push(format!("/proc/{pid}/map_files/{}", ends.join("-")).into());
+            for Mapping { range, permissions, .. } in mappings(pid, "maps").unwrap_or_default() {
+                if permissions == "rw-s" {
+                    let name = format!("{:x}-{:x}", range.start, range.end);
+                    links.push(format!("/proc/{pid}/map_files/{name}").into());
+                }
             }
         }
         links

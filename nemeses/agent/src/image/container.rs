@@ -15,7 +15,7 @@ use nix::unistd::{Gid, Uid, pivot_root, setgid, setgroups, setuid};
 use serde::{Deserialize, Serialize};
 
 use super::account::Account;
-use crate::sys::rooted;
+use crate::sys::{procfs, rooted};
 use crate::{AgentError, Result, StateDir};
 
 /// The search path of an image that sets none.
@@ -166,9 +166,9 @@ impl Entered {
     /// Returns the defaults of a container, overridden by the image's variables and then by those
     /// that the calling command has set.
     fn environment(&self) -> BTreeMap<OsString, OsString> {
-        let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        let host = procfs::kernel_setting("hostname");
         let defaults =
-            [("PATH", DEFAULT_PATH), ("HOME", &*self.account.home), ("HOSTNAME", host.trim())];
+            [("PATH", DEFAULT_PATH), ("HOME", &*self.account.home), ("HOSTNAME", &*host)];
         let is_set = |name: &str| {
             let is_login =
                 |login: &str| login == name || (login.ends_with('_') && name.starts_with(login));

@@ -1,47 +1,23 @@
 //! The machine's mounts and disks.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use nix::sys::statvfs::statvfs;
 use serde::{Deserialize, Serialize};
 
-/// One line of `/proc/self/mounts`.
-pub(crate) struct MountEntry {
-    pub(crate) point: PathBuf,
-    kind: String,
-    options: Vec<String>,
-}
-
-/// Lists the mounts of this process's namespace.
-pub(crate) fn mounts() -> std::io::Result<Vec<MountEntry>> {
-    let parse = |line: &str| {
-        let [_, point, kind, options, ..] = Vec::from_iter(line.split(' '))[..] else {
-            return None;
-        };
-        let escapes = [(r"\040", " "), (r"\011", "\t"), (r"\012", "\n"), (r"\134", r"\")];
-        let point =
-            escapes.iter().fold(point.to_owned(), |point, (from, to)| point.replace(from, to));
-        let options = options.split(',').map(Into::into).collect();
-        Some(MountEntry { point: point.into(), kind: kind.into(), options })
-    };
-    let table = fs::read("/proc/self/mounts")?;
-    Ok(String::from_utf8_lossy(&table).lines().filter_map(parse).collect())
-}
+use super::procfs::mounts;
 
 pub(crate) fn is_mount_point(path: &Path) -> bool {
     let Ok(real) = path.canonicalize() else { return false };
-    mounts().unwrap_or_default().iter().any(|mount| mount.point == real)
+    mounts("self").unwrap_or_default().iter().any(|mount| mount.point == real)
 }
 
 /// Returns the writable mount point of cgroup v2, or else of the v1 hierarchy with this option.
 pub(crate) fn cgroup_mount(v1_option: &str) -> Option<PathBuf> {
-    let has =
-        |mount: &MountEntry, wanted: &str| mount.options.iter().any(|option| option == wanted);
-    let mut writable = mounts().ok()?;
-    writable.retain(|mount| has(mount, "rw"));
+    let mut writable = mounts("self").ok()?;
+    writable.retain(|mount| !mount.has_option("ro"));
     let v2 = writable.iter().find(|mount| mount.kind == "cgroup2");
-    let v1 = writable.iter().rfind(|mount| mount.kind == "cgroup" && has(mount, v1_option));
+    let v1 = writable.iter().rfind(|mount| mount.kind == "cgroup" && mount.has_option(v1_option));
     Some(v2.or(v1)?.point.clone())
 }
 
@@ -67,7 +43,7 @@ impl DiskSpace {
         let real = path.canonicalize().ok()?;
         let disk = statvfs(&real).ok()?;
         // The table cannot be read from inside a container.
-        let points = mounts().unwrap_or_default().into_iter().map(|mount| mount.point);
+        let points = mounts("self").unwrap_or_default().into_iter().map(|mount| mount.point);
         let above = points.filter(|point| real.starts_with(point));
         Some(Self {
             mount_point: above.max_by_key(|point| point.as_os_str().len()).unwrap_or(real),

@@ -1,9 +1,8 @@
 //! Whether the node allows tracing.
 
-use std::fs;
 use std::process::{Command, Stdio};
 
-use crate::sys::procfs::status_mask;
+use crate::sys::procfs::{kernel_setting, status_mask};
 use crate::sys::ptrace;
 
 /// The number of the capability in `capabilities(7)`.
@@ -11,8 +10,7 @@ const CAP_SYS_PTRACE: u32 = 19;
 
 /// Returns the reason, with its remedy, why services cannot be traced here.
 pub(crate) fn check() -> Result<(), String> {
-    let scope = fs::read_to_string("/proc/sys/kernel/yama/ptrace_scope").unwrap_or_default();
-    if scope.trim() == "3" {
+    if kernel_setting("yama/ptrace_scope") == "3" {
         return Err("kernel.yama.ptrace_scope is 3; set it to 2 or less and reboot".into());
     }
     let capabilities = status_mask(std::process::id(), "CapEff");

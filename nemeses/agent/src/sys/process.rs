@@ -225,7 +225,7 @@ pub(crate) fn has_root(pid: u32, directory: &Path) -> bool {
 /// Finds a process that has `target` open, which is a socket, a file or anything below a directory.
 pub(crate) fn user_of(target: &Path) -> Option<u32> {
     let uses = |pid: &u32| {
-        let mut links = super::files::entries(format!("/proc/{pid}/fd").as_ref());
+        let mut links = procfs::descriptors(pid);
         links.push(format!("/proc/{pid}/cwd").into());
         links.iter().any(|link| fs::read_link(link).is_ok_and(|open| open.starts_with(target)))
     };

@@ -1,12 +1,13 @@
-//! Reading processes, threads and the machine's counters from `/proc`, on a node or on the controller.
+//! Reading processes, threads, mounts and the machine's counters from `/proc`, on a node or on the controller.
 //!
 //! A process can exit at any moment, so a file that cannot be read is no error. The name of a process is cut at
 //! 15 bytes, and so need not be UTF-8. A `pid` of any type is a directory in `/proc`: a pid, a thread id or `self`.
 
 use std::fmt::Display;
-use std::fs;
+use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use crate::{AgentError, Process, Result};
 
@@ -100,7 +101,124 @@ pub fn children(pid: u32) -> Vec<u32> {
 
 /// Returns the text of a file of a process, such as `cmdline`. It is empty if the file cannot be read.
 pub fn read(pid: impl Display, file: &str) -> String {
-    String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/{file}")).unwrap_or_default()).into()
+    try_read(pid, file).unwrap_or_default()
+}
+
+fn try_read(pid: impl Display, file: &str) -> io::Result<String> {
+    Ok(String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/{file}"))?).into())
+}
+
+/// Returns the path of the program that a process runs.
+pub(crate) fn program(pid: impl Display) -> Option<PathBuf> {
+    fs::read_link(format!("/proc/{pid}/exe")).ok()
+}
+
+/// Lists the links to the files that a process has open. Each is named after its descriptor.
+pub(crate) fn descriptors(pid: impl Display) -> Vec<PathBuf> {
+    let entries = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+    entries.map(|entry| entry.path()).collect()
+}
+
+/// Returns a field of the `fdinfo` of a descriptor, such as `flags`.
+pub(crate) fn descriptor_field(pid: impl Display, descriptor: i32, name: &str) -> Option<String> {
+    field(&read(pid, &format!("fdinfo/{descriptor}")), name).map(Into::into)
+}
+
+/// A range of a process's memory. See `proc_pid_maps(5)`.
+pub(crate) struct Mapping {
+    pub(crate) range: Range<u64>,
+    pub(crate) permissions: String,
+    /// The mapped file, a label such as `[heap]`, or empty.
+    pub(crate) path: String,
+    /// Whether the process has written to it. Only `smaps` tells.
+    pub(crate) is_modified: bool,
+}
+
+impl Mapping {
+    /// Returns the mapped file, if there is one.
+    pub(crate) fn file(self) -> Option<PathBuf> {
+        self.path.starts_with('/').then(|| self.path.into())
+    }
+}
+
+/// Lists the mappings of a process from its `file`, which is `maps`, or `smaps` with its far higher cost.
+pub(crate) fn mappings(pid: impl Display, file: &str) -> io::Result<Vec<Mapping>> {
+    let parse_range = |text: &str| {
+        let (from, to) = text.split_once('-')?;
+        Some(u64::from_str_radix(from, 16).ok()?..u64::from_str_radix(to, 16).ok()?)
+    };
+    let mut all = Vec::<Mapping>::new();
+    for line in try_read(pid, file)?.lines() {
+        // FROM-TO PERMISSIONS OFFSET DEVICE INODE PATH, the last padded and perhaps with blanks.
+        let words = Vec::from_iter(line.splitn(6, ' '));
+        if let Some(range) = parse_range(words[0]) {
+            let [permissions, path] =
+                [1, 5].map(|at| words.get(at).map_or("", |word| word.trim()).into());
+            all.push(Mapping { range, permissions, path, is_modified: false });
+        } else if let (Some(size), Some(last)) = (field(line, "Anonymous"), all.last_mut()) {
+            last.is_modified = size != "0 kB";
+        }
+    }
+    Ok(all)
+}
+
+/// A mounted file system. See `proc_pid_mountinfo(5)`.
+#[derive(Debug)]
+pub struct Mount {
+    /// The major and the minor number of its device.
+    pub(crate) device: (u64, u64),
+    /// The directory of the file system that is mounted.
+    pub(crate) root: String,
+    /// The mount point.
+    pub point: PathBuf,
+    /// The type of the file system, such as `ext4`.
+    pub kind: String,
+    pub(crate) source: String,
+    /// The options of the mount, separated by commas.
+    pub(crate) options: String,
+    /// The same for the file system, which all its mounts share.
+    pub(crate) super_options: String,
+}
+
+impl Mount {
+    /// Returns whether the mount or its file system has an option, such as `ro`.
+    pub fn has_option(&self, wanted: &str) -> bool {
+        self.options.split(',').chain(self.super_options.split(',')).any(|option| option == wanted)
+    }
+
+    fn parse(line: &str) -> Option<Self> {
+        let (mount, file_system) = line.split_once(" - ")?;
+        let [_, _, device, root, point, options] =
+            *Vec::from_iter(mount.split(' ')).first_chunk()?;
+        let [kind, source, super_options] =
+            *Vec::from_iter(file_system.split(' ')).first_chunk()?;
+        let (major, minor) = device.split_once(':')?;
+        let escapes = [(r"\040", " "), (r"\011", "\t"), (r"\012", "\n"), (r"\134", r"\")];
+        let point =
+            escapes.iter().fold(point.to_owned(), |point, (from, to)| point.replace(from, to));
+        Some(Self {
+            device: (major.parse().ok()?, minor.parse().ok()?),
+            root: root.into(),
+            point: point.into(),
+            kind: kind.into(),
+            source: source.into(),
+            options: options.into(),
+            super_options: super_options.into(),
+        })
+    }
+}
+
+/// Lists the mounts that a process sees. Of several at one point, the last is visible.
+///
+/// # Errors
+/// If they cannot be read, which must not pass for a directory without mounts.
+pub fn mounts(pid: impl Display) -> io::Result<Vec<Mount>> {
+    Ok(try_read(pid, "mountinfo")?.lines().filter_map(Mount::parse).collect())
+}
+
+/// Returns a value below `/proc/sys/kernel`, such as `hostname`. It is empty if the kernel lacks it.
+pub fn kernel_setting(name: &str) -> String {
+    fs::read_to_string(format!("/proc/sys/kernel/{name}")).unwrap_or_default().trim().into()
 }
 
 /// Returns the name of a process, or an empty one if it has gone.
@@ -109,7 +227,7 @@ pub fn name(pid: u32) -> String {
 }
 
 /// Returns the number of one of a process's namespaces, such as `net`.
-pub fn namespace(pid: u32, kind: &str) -> Option<u64> {
+pub fn namespace(pid: impl Display, kind: &str) -> Option<u64> {
     Some(fs::metadata(format!("/proc/{pid}/ns/{kind}")).ok()?.ino())
 }
 
@@ -200,5 +318,17 @@ mod tests {
         assert!(Stat::of_live(pid).is_none() && Stat::with_resources(pid).is_none());
         child.wait().unwrap();
         assert!(Stat::of(pid).is_none());
+    }
+
+    #[test]
+    fn parses_mountinfo_lines() {
+        let line = "36 35 7:12 / /var/lib/my\\040data rw,noatime shared:1 - ext4 /dev/loop12 ro,x";
+        let read = Mount::parse(line).unwrap();
+        assert_eq!((read.device, &*read.root), ((7, 12), "/"));
+        assert_eq!(read.point, Path::new("/var/lib/my data"));
+        assert_eq!((&*read.kind, &*read.source), ("ext4", "/dev/loop12"));
+        assert_eq!((&*read.options, &*read.super_options), ("rw,noatime", "ro,x"));
+        assert!(read.has_option("ro") && read.has_option("noatime") && !read.has_option("no"));
+        assert!(Mount::parse("36 35 7:12 / /x rw").is_none());
     }
 }

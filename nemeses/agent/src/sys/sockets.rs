@@ -16,6 +16,8 @@ use nix::sys::socket::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::procfs;
+
 /// The kernel's numbers for two states. An unconnected UDP or raw socket counts as closed.
 const CLOSED: u32 = 7;
 const LISTENING: u32 = 10;
@@ -144,9 +146,8 @@ pub(crate) fn connections() -> io::Result<Vec<Connection>> {
 
 /// Lists the inodes of the sockets that a process has open.
 pub(crate) fn held_by(pid: u32) -> impl Iterator<Item = u64> {
-    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-    descriptors.filter_map(|descriptor| {
-        let target = fs::read_link(descriptor.path()).ok()?;
+    procfs::descriptors(pid).into_iter().filter_map(|link| {
+        let target = fs::read_link(link).ok()?;
         target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()
     })
 }
@@ -169,9 +170,7 @@ fn read_table(
             inode: columns.get(9)?.parse().ok()?,
         })
     };
-    let read = |version| {
-        fs::read_to_string(format!("/proc/thread-self/net/{name}{version}")).unwrap_or_default()
-    };
+    let read = |version| procfs::read("thread-self", &format!("net/{name}{version}"));
     (read("") + &read("6")).lines().filter_map(parse).collect()
 }
 

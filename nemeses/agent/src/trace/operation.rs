@@ -12,7 +12,7 @@ use super::{Call, IoKind, TracedService};
 use crate::image::Mount;
 use crate::member::{Container, real_store_path};
 use crate::sys::ptrace::{self, Tid};
-use crate::sys::rooted;
+use crate::sys::{procfs, rooted};
 
 /// The number of bytes that are read of a log line.
 const LINE_LIMIT: usize = 1024;
@@ -258,21 +258,15 @@ struct Thread(Tid);
 impl Thread {
     /// Returns whether a descriptor was opened with `O_DSYNC` or with `O_SYNC`, which includes it.
     fn syncs_on_write(self, fd: u64) -> bool {
-        let info = fs::read_to_string(format!("/proc/{}/fdinfo/{fd}", self.0)).unwrap_or_default();
-        let flags = info.lines().find_map(|line| line.strip_prefix("flags:"));
-        let flags = flags.and_then(|octal| i32::from_str_radix(octal.trim(), 8).ok());
+        let flags = procfs::descriptor_field(self.0, fd as i32, "flags");
+        let flags = flags.and_then(|octal| i32::from_str_radix(&octal, 8).ok());
         flags.is_some_and(|flags| flags & libc::O_DSYNC != 0)
     }
 
     /// Returns the path of the file that is mapped at an address.
     fn mapping(self, address: u64) -> Option<PathBuf> {
-        let maps = fs::read_to_string(format!("/proc/{}/maps", self.0)).ok()?;
-        maps.lines().find_map(|line| {
-            let (from, to) = line.split_once(' ')?.0.split_once('-')?;
-            let [from, to] = [from, to].map(|end| u64::from_str_radix(end, 16).ok());
-            let path = &line[line.find('/')?..];
-            (from?..to?).contains(&address).then(|| path.into())
-        })
+        let mappings = procfs::mappings(self.0, "maps").ok()?;
+        mappings.into_iter().find(|mapping| mapping.range.contains(&address))?.file()
     }
 
     fn read(self, address: u64, length: usize) -> Vec<u8> {

@@ -90,7 +90,7 @@ impl State {
         let parent = |tid: &Tid| status_field(*tid, "PPid")?.parse().ok();
         let lineage = std::iter::successors(Some(tid), parent);
         lineage.take_while(|tid| self.threads.contains_key(tid)).any(|tid| {
-            let program = fs::read_link(format!("/proc/{tid}/exe")).unwrap_or_default();
+            let program = procfs::program(tid).unwrap_or_default();
             SHELLS.iter().any(|shell| program.ends_with(shell))
         })
     }

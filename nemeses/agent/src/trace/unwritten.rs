@@ -13,7 +13,7 @@ use std::os::unix::fs::MetadataExt;
 
 use nix::fcntl::{FallocateFlags, FcntlArg, OFlag, fallocate, fcntl};
 
-use crate::sys::procfs::status_field;
+use crate::sys::procfs::{self, status_field};
 use crate::sys::ptrace::{self, SyscallStop, Tid};
 
 /// The request and the flags `FIEMAP_EXTENT_DELALLOC | FIEMAP_EXTENT_UNWRITTEN` of `linux/fiemap.h`.
@@ -67,9 +67,8 @@ impl Unwritten {
 /// Counts the descriptors of a file in the processes of some threads.
 fn descriptors(file: &fs::Metadata, threads: &[Tid]) -> usize {
     let pids = threads.iter().filter_map(|tid| status_field(tid, "Tgid"));
-    let listings = BTreeSet::from_iter(pids).into_iter().map(|pid| format!("/proc/{pid}/fd"));
-    let entries = listings.flat_map(fs::read_dir).flatten().flatten();
-    let opened = entries.flat_map(|entry| fs::metadata(entry.path()));
+    let opened =
+        BTreeSet::from_iter(pids).into_iter().flat_map(procfs::descriptors).flat_map(fs::metadata);
     opened.filter(|other| (other.dev(), other.ino()) == (file.dev(), file.ino())).count()
 }
 

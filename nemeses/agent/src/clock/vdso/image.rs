@@ -1,10 +1,11 @@
 //! Symbol lookup in a process's in-memory vDSO. An ELF crate would replace only one function here.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 
+use crate::sys::procfs;
 use crate::sys::ptrace::{self, Tid};
 
 /// The maximum number of bytes to copy. Linux 6 has two pages.
@@ -39,8 +40,8 @@ const DT_SYMTAB: u64 = 6;
 const SYMBOL: u64 = 24;
 
 fn addresses(pid: u32) -> io::Result<Option<Range<u64>>> {
-    let maps = fs::read_to_string(format!("/proc/{pid}/maps"))?;
-    Ok(maps.lines().find_map(|line| parse_range(line.strip_suffix("[vdso]")?.split(' ').next()?)))
+    let vdso = procfs::mappings(pid, "maps")?.into_iter().find(|mapping| mapping.path == "[vdso]");
+    Ok(vdso.map(|mapping| mapping.range))
 }
 
 /// Returns whether a stopped thread is running code of the vDSO.
@@ -138,12 +139,6 @@ impl Image {
         let bytes = self.bytes.get(at as usize..(at as usize).checked_add(len)?)?;
         Some(bytes.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte)))
     }
-}
-
-/// `FROM-TO` in hexadecimal, as `/proc/PID/maps` has it.
-pub(super) fn parse_range(text: &str) -> Option<Range<u64>> {
-    let (from, to) = text.split_once('-')?;
-    Some(u64::from_str_radix(from, 16).ok()?..u64::from_str_radix(to, 16).ok()?)
 }
 
 #[cfg(test)]

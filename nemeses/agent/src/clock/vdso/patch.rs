@@ -3,7 +3,7 @@
 //! The wrappers are never unmapped, since a thread may be about to call one. The next patch of the same
 //! process uses their pages again.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -12,42 +12,17 @@ use libc::{MAP_ANONYMOUS, MAP_FIXED, MAP_PRIVATE, MAP_SHARED, PROT_EXEC, PROT_RE
 
 use super::descriptor;
 use super::error::Error;
-use super::image::{Image, parse_range};
+use super::image::Image;
 use super::tracee::{Borrowed, Stopped, as_tracer};
 use super::wrappers::{CLOCK_PAGE_AT, FUNCTIONS, OFFSETS_AT, code};
 use crate::clock::time_field::read_word;
+use crate::sys::procfs::{Mapping, mappings};
 use crate::sys::ptrace::{self, Tid};
 
 /// The page size.
 const PAGE: u64 = 4096;
 /// The bytes at the start of a mapping that are searched for the address of a clock function.
 const SEARCH_BYTES_MAX: u64 = 64 << 20;
-
-/// An entry of `/proc/PID/maps` or `smaps`.
-struct Mapping {
-    range: Range<u64>,
-    permissions: String,
-    /// The mapped file, a label such as `[heap]`, or empty.
-    path: String,
-    /// Whether the process has written to it. Only `smaps` tells.
-    is_modified: bool,
-}
-
-fn mappings(pid: u32, file: &str) -> Vec<Mapping> {
-    let mut all = Vec::<Mapping>::new();
-    for line in fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default().lines() {
-        // FROM-TO PERMISSIONS OFFSET DEVICE INODE PATH, the last padded and perhaps with blanks.
-        let words = Vec::from_iter(line.splitn(6, ' '));
-        if let Some(range) = parse_range(words[0]) {
-            let [permissions, path] =
-                [1, 5].map(|at| words.get(at).map_or("", |word| word.trim()).into());
-            all.push(Mapping { range, permissions, path, is_modified: false });
-        } else if let (Some(size), Some(last)) = (line.strip_prefix("Anonymous:"), all.last_mut()) {
-            last.is_modified = size.trim() != "0 kB";
-        }
-    }
-    all
-}
 
 /// Returns the address of the wrappers of an earlier patch, and the path of their page.
 fn wrappers(pid: u32) -> Option<(u64, String)> {
@@ -56,7 +31,7 @@ fn wrappers(pid: u32) -> Option<(u64, String)> {
             && mapping.path.contains("/timekeeper")
             && mapping.path.contains(".cell")
     };
-    let page = mappings(pid, "maps").into_iter().find(is_page)?;
+    let page = mappings(pid, "maps").ok()?.into_iter().find(is_page)?;
     Some((page.range.start - CLOCK_PAGE_AT, page.path))
 }
 
@@ -140,7 +115,7 @@ fn redirect(tid: Tid, image: &Image, pairs: &[(u64, u64)]) -> Result<(), Error> 
     let failed = |source| Error::Trace { pid, attempted: "redirect the clock functions", source };
     let replacement = |address| pairs.iter().find(|(old, _)| *old == address).map(|(_, new)| *new);
     let memory = File::open(format!("/proc/{pid}/mem")).map_err(failed)?;
-    for range in variables(&mappings(pid, "smaps")) {
+    for range in variables(&mappings(pid, "smaps").map_err(failed)?) {
         let mut bytes = vec![0; (range.end - range.start).min(SEARCH_BYTES_MAX) as usize];
         // A mapping may extend beyond its file.
         let length = memory.read_at(&mut bytes, range.start).unwrap_or(0);

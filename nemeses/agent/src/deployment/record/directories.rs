@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::{Record, real_path};
 use crate::deployment::data_disk::DATA_ROOT;
 use crate::sys::process::{describe, user_of};
-use crate::sys::{files, machine};
+use crate::sys::{files, procfs};
 use crate::{AgentError, Result};
 
 /// The directory below which every log directory is deposed's own.
@@ -256,7 +256,8 @@ pub(in crate::deployment) fn check_not_system_directory(
 /// Refuses a directory with a mount below it. Comparing devices is not enough: a bind mount of the
 /// same file system has the same one.
 pub(in crate::deployment) fn check_no_mounts(real: &Path) -> std::result::Result<(), String> {
-    let mounts = machine::mounts().map_err(|error| format!("cannot list the mounts: {error}"))?;
+    let mounts =
+        procfs::mounts("self").map_err(|error| format!("cannot list the mounts: {error}"))?;
     if mounts.iter().any(|mount| mount.point.starts_with(real) && mount.point != real) {
         let shown = real.display();
         return Err(format!("refusing to empty {shown}: unmount the file systems below it first"));

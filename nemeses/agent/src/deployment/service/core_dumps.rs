@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use super::Service;
-use crate::sys::files;
 use crate::sys::machine::DiskSpace;
 use crate::sys::tool::copy;
+use crate::sys::{files, procfs};
 use crate::{AgentError, Result};
 
 /// The largest dump, in bytes and as a part of the free space, which the store needs more.
@@ -23,8 +23,8 @@ const KEPT_MAX: usize = 3;
 
 /// Returns the `core_pattern`, if it sends dumps to a program or to a directory of its own.
 pub(in crate::deployment) fn place_of_machine() -> Option<String> {
-    let pattern = fs::read_to_string("/proc/sys/kernel/core_pattern").ok()?;
-    pattern.starts_with(['|', '/', '@']).then(|| pattern.trim().to_owned())
+    Some(procfs::kernel_setting("core_pattern"))
+        .filter(|pattern| pattern.starts_with(['|', '/', '@']))
 }
 
 /// Raises this process's limit on the size of a dump, if that will be written into the data directory.

@@ -19,10 +19,10 @@ use super::members::{Location, SERVICE_MARKER};
 use super::status::ExitStatus;
 use super::{Service, core_dumps};
 use crate::sys::account::Owner;
-use crate::sys::files;
 use crate::sys::machine::cgroup_mount;
 use crate::sys::process::{reset_signals, shell_status, wait_until};
 use crate::sys::timekeeper::{join_timekeeper, service_timekeeper};
+use crate::sys::{files, procfs};
 use crate::{AgentError, Process, Result, StateDir};
 
 /// The actions of the subcommand `service` under which the two instances run.
@@ -237,7 +237,7 @@ fn register(service: &Service) -> io::Result<()> {
 fn cgroup_directory(service: &Service) -> Option<PathBuf> {
     let mount = cgroup_mount("pids")?;
     let controller = if mount.join("cgroup.controllers").exists() { "" } else { "pids" };
-    let memberships = fs::read_to_string("/proc/1/cgroup").unwrap_or_default();
+    let memberships = procfs::read(1, "cgroup");
     let of_init =
         memberships.lines().find_map(|line| match Vec::from_iter(line.splitn(3, ':'))[..] {
             [_, controllers, path] if controllers == controller => Some(path),
@@ -246,7 +246,7 @@ fn cgroup_directory(service: &Service) -> Option<PathBuf> {
     let below = of_init.unwrap_or_default().trim_end_matches("/init.scope").trim_start_matches('/');
     let parent = Some(mount.join(below)).filter(|parent| parent.join("cgroup.procs").exists());
     // Containers may share a hierarchy, hence the pid namespace in the name.
-    let namespace = std::os::unix::fs::MetadataExt::ino(&fs::metadata("/proc/self/ns/pid").ok()?);
+    let namespace = procfs::namespace("self", "pid")?;
     let deployment = &service.id.deployment;
     let name = format!(
         "deposed-{namespace}-{}-{}-{}",

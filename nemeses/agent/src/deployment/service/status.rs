@@ -13,7 +13,7 @@ use super::Service;
 use crate::deployment::id::ServiceId;
 use crate::lease::uptime;
 use crate::session::Session;
-use crate::sys::{files, sockets};
+use crate::sys::{files, procfs, sockets};
 use crate::{AgentError, Process, Request, Result};
 
 /// The way in which a process ended.
@@ -139,8 +139,7 @@ impl Service {
         if boot.exists() {
             return Ok(());
         }
-        let name = fs::read_to_string("/proc/sys/kernel/random/uuid").unwrap_or_default();
-        files::save(&boot, &name.trim())
+        files::save(&boot, &procfs::kernel_setting("random/uuid"))
     }
 
     /// Records that the main process has ended just now.
