@@ -1,7 +1,6 @@
 //! The `set`, `queue` and `counter` workloads, each on a single object shared by all clients.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::collections::BTreeMap;
 
 use deposed_checkers::{
     Checker, CounterBounds, Guarantee, Guarantees, Linearizable, ModelKind, QueueOrder, SetFull,
@@ -33,6 +32,11 @@ const BACKLOG: WorkloadOption = WorkloadOption {
 const SMALL_SET: usize = 200;
 /// Up to this size it is read at least as often as it grows, which shows before any fault which nodes serve reads.
 const NEW_SET: usize = 50;
+/// The time that its elements may add to a read of a set, if that is to count as quick.
+const QUICK_READ_NS: u64 = 250_000_000;
+/// The time in which a set that is slow to read grows by as much as can be read quickly.
+const SLOW_GROWTH_NS: u64 = 600 * SECOND_NS;
+const SECOND_NS: u64 = 1_000_000_000;
 
 pub(super) const SET: Definition = Definition {
     name: "set",
@@ -98,21 +102,69 @@ fn is_linearizable(settings: &Guarantees) -> bool {
 }
 
 fn set(options: &WorkloadOptions) -> Generators {
-    let reads = options.get(SET_READS);
-    let elements = Sequence::default();
-    let size = Arc::new(AtomicUsize::new(0));
-    let added = |op: &Op| op.kind == OpType::Ok && &*op.f == "add";
-    let known_size = Arc::clone(&size);
-    let read = || Invocation::new("set-read", Value::Nil).recorded_as("read");
-    let add = move || Invocation::new("set-add", (elements.next() + 1).into()).recorded_as("add");
-    let main = from_fn(move |_, rng| {
-        let size = known_size.load(Ordering::Relaxed);
-        let percent = if size < NEW_SET && reads > 0 { reads.max(50) } else { reads };
-        let is_read = rng.random_range(..100 * size.max(SMALL_SET)) < percent * SMALL_SET;
-        Some(if is_read { read() } else { add() })
-    })
-    .inspect(move |event| _ = size.fetch_add(added(event).into(), Ordering::Relaxed));
-    with_read_back(options, main, ReadBack::new(track_elements, move |_| read()))
+    let main = SetOps { read_percent: options.get(SET_READS), ..SetOps::default() };
+    with_read_back(options, main, ReadBack::new(track_elements, |_| read_set()))
+}
+
+fn read_set() -> Invocation {
+    Invocation::new("set-read", Value::Nil).recorded_as("read")
+}
+
+/// The adds and reads of a set.
+///
+/// Some stores take a millisecond to list an element. Their set would soon outgrow every timeout, and a store that
+/// is only slow would seem not to recover. So the operations slow down once the set is twice as large as any that
+/// was read quickly. A fault that delays a few reads does not bring that about.
+#[derive(Default)]
+struct SetOps {
+    read_percent: usize,
+    elements: Sequence,
+    /// The number of acknowledged adds.
+    size: usize,
+    /// The start of each thread's last read, and the time of the fastest read of all, in nanoseconds.
+    reads_began: BTreeMap<Thread, u64>,
+    fastest_read: Option<u64>,
+    /// The size at the last quick read, and whether a slow one has followed.
+    quick_size: usize,
+    is_slow: bool,
+    last_invoked: u64,
+}
+
+impl Generator for SetOps {
+    fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
+        let quick_size = self.quick_size.max(SMALL_SET);
+        let due = self.last_invoked + (SLOW_GROWTH_NS / quick_size as u64).min(SECOND_NS);
+        if self.is_slow && self.size > 2 * quick_size && cx.time < due {
+            return Next::Pending { until: Some(due) };
+        }
+        self.last_invoked = cx.time;
+        let is_new = self.size < NEW_SET && self.read_percent > 0;
+        let percent = if is_new { self.read_percent.max(50) } else { self.read_percent };
+        let op = if rng.random_range(..100 * self.size.max(SMALL_SET)) < percent * SMALL_SET {
+            read_set()
+        } else {
+            Invocation::new("set-add", (self.elements.next() + 1).into()).recorded_as("add")
+        };
+        Next::Op { op, thread: cx.free[rng.random_range(..cx.free.len())] }
+    }
+
+    fn update(&mut self, cx: &Context<'_>, thread: Thread, event: &Op) {
+        match (&*event.f, event.kind) {
+            ("add", OpType::Ok) => self.size += 1,
+            ("read", OpType::Invoke) => _ = self.reads_began.insert(thread, cx.time),
+            ("read", OpType::Ok) => {
+                let Some(began) = self.reads_began.remove(&thread) else { return };
+                let took = cx.time.saturating_sub(began);
+                let fastest = self.fastest_read.get_or_insert(took);
+                *fastest = took.min(*fastest);
+                self.is_slow = took - *fastest > QUICK_READ_NS;
+                if !self.is_slow {
+                    self.quick_size = self.size;
+                }
+            }
+            _ => {}
+        }
+    }
 }
 
 fn queue(options: &WorkloadOptions) -> Generators {
@@ -191,5 +243,47 @@ fn track_elements(expected: &mut Expected, event: &Op) {
             elements.remove(&event.value);
         }
         _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use deposed_history::Process;
+    use rand::SeedableRng;
+
+    use super::*;
+
+    /// Returns the size of a set after 20 minutes with one client. An add takes 10 ms, and `read_ns` gives the time of
+    /// a read by the time of the run and the size.
+    fn size_reached(read_ns: impl Fn(u64, u64) -> u64) -> usize {
+        let mut set = SetOps { read_percent: 10, ..SetOps::default() };
+        let rng = &mut ChaCha8Rng::seed_from_u64(1);
+        let mut cx = Context { time: 0, free: &[0], threads: &[0], processes: &[0] };
+        while cx.time < 1200 * SECOND_NS {
+            let op = match set.next(&cx, rng) {
+                Next::Op { op, .. } => op,
+                Next::Pending { until: Some(due) } => {
+                    cx.time = due;
+                    continue;
+                }
+                other => panic!("{other:?}"),
+            };
+            let name = if op == read_set() { "read" } else { "add" };
+            let event = |kind| Op::new(kind, Process::Client(0), name, Value::Nil);
+            set.update(&cx, 0, &event(OpType::Invoke));
+            cx.time += if name == "read" { read_ns(cx.time, set.size as u64) } else { 10_000_000 };
+            set.update(&cx, 0, &event(OpType::Ok));
+        }
+        set.size
+    }
+
+    #[test]
+    fn a_set_grows_slowly_only_if_its_size_makes_it_slow_to_read() {
+        let slow_to_list = size_reached(|_, size| size * 1_000_000);
+        assert!((1000..2000).contains(&slow_to_list), "{slow_to_list}");
+        let is_in_fault = |time| (5..60).contains(&(time / SECOND_NS));
+        let delayed = size_reached(|time, _| if is_in_fault(time) { SECOND_NS } else { 0 });
+        let far_away = size_reached(|_, _| SECOND_NS);
+        assert!(delayed > 100_000 && far_away > 100_000, "{delayed} and {far_away}");
     }
 }

@@ -183,6 +183,9 @@ pub(super) struct Inspector {
     progress: (usize, u64),
     /// The time that the inspection's reads get through each node on which one has timed out. The data may have grown.
     patience: BTreeMap<Arc<str>, Duration>,
+    /// The time of each workload's fastest read in this inspection, and in the last one that had any.
+    fastest_reads: BTreeMap<WorkloadName, Duration>,
+    earlier_reads: BTreeMap<WorkloadName, Duration>,
     times: Times,
     final_phase: Option<Box<dyn Generator>>,
     read_back: Box<dyn Fn() -> Box<dyn Generator> + Send>,
@@ -223,6 +226,8 @@ impl Inspector {
             began_at: 0,
             progress: (0, 0),
             patience: BTreeMap::new(),
+            fastest_reads: BTreeMap::new(),
+            earlier_reads: BTreeMap::new(),
             times,
             final_phase: Some(final_phase),
             read_back,
@@ -251,6 +256,7 @@ impl Inspector {
             self.inspection = order.inspection.map(|kind| self.begin(kind, order, now));
             (self.began_at, self.progress) = (now, (0, now));
             self.patience.clear();
+            self.earlier_reads.append(&mut self.fastest_reads);
         }
         let is_over = match self.inspection.as_mut()? {
             Inspection::Service { reads, writes, locks, writes_from } => {
@@ -299,6 +305,17 @@ impl Inspector {
     /// Returns the longest that an operation is made to wait for its answer.
     pub(super) fn longest_patience(&self) -> Duration {
         self.times.recovery.max(self.times.op_timeout)
+    }
+
+    /// Returns the time that a read gets, if that is more than usual.
+    ///
+    /// Attempts that are known to be too short would use up the recovery time. And a store may go on working on a
+    /// read that was given up, which slows the next one.
+    fn patience_of_read(&self, seat: &Seat) -> Option<Duration> {
+        let expected = self.earlier_reads.get(&seat.workload).map(|&took| took * 2);
+        let expected = expected.filter(|&time| time > self.times.op_timeout);
+        let patience = expected.max(self.patience.get(&seat.node).copied())?;
+        Some(patience.min(self.longest_patience()))
     }
 
     fn begin(&mut self, kind: InspectionKind, order: &LoadOrder, now: u64) -> Inspection {
@@ -389,7 +406,7 @@ impl Inspector {
         if is_fragile(&request) {
             request.patience = Some(self.longest_patience());
         } else if read_back::fetches(&request) {
-            request.patience = self.patience.get(&self.seats[thread].node).copied();
+            request.patience = self.patience_of_read(&self.seats[thread]);
         }
         let inspection = Some(self.order);
         self.in_flight[thread] =
@@ -441,10 +458,14 @@ impl Inspector {
             self.experience.observe(call);
         }
         if is_own && call.has_timed_out() {
-            let doubled = (request.patience.unwrap_or(self.times.op_timeout) * 2)
-                .min(self.longest_patience());
+            let doubled = request.patience.unwrap_or(self.times.op_timeout) * 2;
             let patience = self.patience.entry(Arc::clone(&call.seat.node)).or_default();
             *patience = doubled.max(*patience);
+        }
+        if is_own && event.kind == OpType::Ok && read_back::fetches(&request) {
+            let took = Duration::from_nanos(event.time.saturating_sub(invoked_at));
+            let fastest = self.fastest_reads.entry(call.seat.workload.clone()).or_insert(took);
+            *fastest = took.min(*fastest);
         }
         match &mut self.inspection {
             Some(Inspection::Service { reads, locks, .. }) if is_own => {

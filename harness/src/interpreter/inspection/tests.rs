@@ -45,7 +45,7 @@ impl Generator for ReadEachKey {
     }
 }
 
-/// Three nodes with two clients each, whose operations take no time.
+/// Three nodes with two clients each. Only the reads of an inspection may take time.
 struct Clients {
     inspector: Inspector,
     order: LoadOrder,
@@ -54,6 +54,8 @@ struct Clients {
     functions: &'static [&'static str],
     /// The functions of the operations so far.
     invoked: Vec<String>,
+    read_time: Duration,
+    timeouts: usize,
 }
 
 impl Clients {
@@ -77,10 +79,12 @@ impl Clients {
             now: 0,
             functions: &["read", "write"],
             invoked: Vec::new(),
+            read_time: Duration::ZERO,
+            timeouts: 0,
         }
     }
 
-    fn perform(&mut self, thread: Thread, request: &Invocation, reply: Reply) {
+    fn perform(&mut self, thread: Thread, request: &Invocation, mut reply: Reply) {
         let process = Process::Client(thread as u32);
         let invocation = Op {
             time: self.now,
@@ -88,6 +92,15 @@ impl Clients {
         };
         let cx = &context(self.now);
         self.inspector.observe(cx, thread, &invocation);
+        if self.inspector.owns(thread) && &*request.f == "read" {
+            let limit = request.patience.unwrap_or(self.inspector.times.op_timeout);
+            self.now += nanos(self.read_time.min(limit));
+            if self.read_time > limit {
+                self.timeouts += 1;
+                reply = Err("timed out");
+            }
+        }
+        let invocation = Op { time: self.now, ..invocation };
         let completion = match reply {
             Ok(value) => Op { kind: OpType::Ok, value, ..invocation },
             Err(error) => Op { kind: OpType::Fail, error: error.into(), ..invocation },
@@ -332,6 +345,18 @@ fn a_store_that_serves_only_after_the_recovery_time_has_still_failed() {
     let slow = refusing(|_, op| &*op.f == "write" && attempts.replace(attempts.get() + 1) < 200);
     let [late] = &clients.inspect(SERVICE, slow).shortfalls[..] else { panic!("expected one") };
     assert!(late.has_ended && late.lasted_ns > nanos(RECOVERY) && !late.needs_repair());
+}
+
+#[test]
+fn a_read_gets_the_time_that_it_took_in_the_last_inspection() {
+    let mut clients = Clients::new();
+    let timeouts = [1100, 2000, 100, 1100].map(|millis| {
+        clients.meet_fault(healthy);
+        (clients.read_time, clients.timeouts) = (Duration::from_millis(millis), 0);
+        clients.inspect(InspectionKind::Agreement, healthy);
+        clients.timeouts
+    });
+    assert_eq!(timeouts, [3, 0, 0, 3]);
 }
 
 #[test]
