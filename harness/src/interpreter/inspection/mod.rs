@@ -94,11 +94,14 @@ struct Call<'a> {
 }
 
 impl Call<'_> {
+    const fn took(&self) -> u64 {
+        self.completion.time.saturating_sub(self.invoked_at)
+    }
+
     /// Returns whether it failed for lack of an answer. A client may report a read that it gives up as a failure.
     fn has_timed_out(&self) -> bool {
-        let took = self.completion.time.saturating_sub(self.invoked_at);
         self.completion.kind == OpType::Info
-            || self.completion.kind == OpType::Fail && took >= REFUSAL_MAX_NS
+            || self.completion.kind == OpType::Fail && self.took() >= REFUSAL_MAX_NS
     }
 
     /// Returns the highest value that it writes to a key or sends to a stream.
@@ -463,7 +466,7 @@ impl Inspector {
             *patience = doubled.max(*patience);
         }
         if is_own && event.kind == OpType::Ok && read_back::fetches(&request) {
-            let took = Duration::from_nanos(event.time.saturating_sub(invoked_at));
+            let took = Duration::from_nanos(call.took());
             let fastest = self.fastest_reads.entry(call.seat.workload.clone()).or_insert(took);
             *fastest = took.min(*fastest);
         }

@@ -21,7 +21,8 @@ pub(super) struct ReadInspection {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Aim {
     AnyNodeServes,
-    /// Any node serves, and each of the others does too or refuses several times.
+    /// Any node serves, and each of the others does too or refuses several times. A timeout is a refusal only
+    /// if the read had twice the time that the others needed.
     EachNodeIsAsked,
     EachNodeServes,
     AllNodesAgree,
@@ -44,6 +45,9 @@ struct Asking {
     thread: Option<Thread>,
     not_before: u64,
     is_served: bool,
+    /// The time of the last attempt in nanoseconds, and whether it has timed out.
+    took: u64,
+    has_timed_out: bool,
     answer: Option<Observation>,
     /// The node that gave that answer: the one that the reply names, or else the one that was asked.
     source: String,
@@ -125,6 +129,8 @@ impl ReadInspection {
             asking.thread = None;
             asking.not_before = call.completion.time + RETRY_NS;
             asking.is_served = Answer::of_completion(call.completion) != Answer::Unserved;
+            asking.took = call.took();
+            asking.has_timed_out = call.has_timed_out();
             asking.answer = Observation::of(call.completion);
             asking.source = Server::of_op(call.completion)
                 .map_or(&*call.seat.node, |server| server.node)
@@ -221,9 +227,12 @@ impl Read {
         match self.aim {
             Aim::AnyNodeServes => self.is_served_anywhere(),
             Aim::EachNodeIsAsked => {
-                let is_settled =
-                    |asking: &Asking| asking.is_served || asking.failures.attempts >= FAILURES_MIN;
-                self.is_served_anywhere() && self.through.values().all(is_settled)
+                let served = self.through.values().filter(|asking| asking.is_served);
+                let Some(needed) = served.map(|asking| asking.took).max() else { return false };
+                self.through.values().all(|asking| {
+                    let was_cut_short = asking.has_timed_out && asking.took < 2 * needed;
+                    asking.is_served || asking.failures.attempts >= FAILURES_MIN && !was_cut_short
+                })
             }
             Aim::EachNodeServes | Aim::AllNodesAgree => {
                 self.through.values().all(|asking| asking.is_served)
@@ -241,5 +250,41 @@ impl Read {
             self.disagreement = Some((answers, rounds));
             self.through.values_mut().for_each(|asking| asking.is_served = false);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use deposed_history::{Op, OpType, Process, Value};
+
+    use super::*;
+
+    /// Returns whether a read is done after these attempts. Each has a thread, an outcome, and a time in seconds.
+    fn is_done_after(attempts: &[(Thread, OpType, u64)]) -> bool {
+        let seats =
+            ["n1", "n2"].map(|node| Seat { node: node.into(), workload: None, is_timed: false });
+        let requests = BTreeMap::from([(None, [Invocation::new("read", Value::Nil)].into())]);
+        let mut reads =
+            ReadInspection::new(&requests, &seats.each_ref(), |_| Some(Aim::EachNodeIsAsked));
+        for &(thread, kind, seconds) in attempts {
+            let cx = Context { time: u64::MAX, free: &[thread], threads: &[0, 1], processes: &[] };
+            let (_, request) = &reads.next(&cx, &seats).expect("a read is due");
+            let event = Op::new(kind, Process::Client(thread as u32), "read", Value::Nil);
+            let completion = &Op { time: seconds * 1_000_000_000, ..event };
+            let seat = &seats[thread];
+            reads.observe(&Call { thread, seat, invoked_at: 0, index: 0, request, completion });
+        }
+        reads.is_done()
+    }
+
+    #[test]
+    fn a_node_that_is_about_as_slow_as_the_others_has_not_refused() {
+        let timeouts = [2, 4, 8].map(|seconds| (1, OpType::Info, seconds));
+        let after = |failures: [_; 3], served_in| {
+            is_done_after(&[&failures[..], &[(0, OpType::Ok, served_in)]].concat())
+        };
+        assert!(!after(timeouts, 7));
+        assert!(after(timeouts, 1));
+        assert!(after([(1, OpType::Fail, 0); 3], 7));
     }
 }
