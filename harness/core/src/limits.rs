@@ -17,7 +17,7 @@ pub struct Limits {
     /// The longest time for which one operation on each node goes on waiting while a fault lasts.
     #[serde(with = "humantime_serde", skip_serializing_if = "Option::is_none")]
     pub patience: Option<Duration>,
-    /// See [`Limits::recovery_time()`]. Resolving a plan derives it from the store's failover time.
+    /// See [`Limits::recovery_time()`]. Resolving a plan derives it from the store's timers.
     #[serde(with = "humantime_serde")]
     pub recovery_time: Option<Duration>,
     /// Time budget of each checker.

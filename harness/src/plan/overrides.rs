@@ -47,7 +47,7 @@ pub(crate) struct Overrides {
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Workload", hide_short_help = true)]
     patience: Option<Duration>,
     /// Time that the healed store gets to serve again; its replicas get twice as long to agree
-    /// [default: three failover times, and at least 15s]
+    /// [default: the store's longest timer plus three failover times, and at least 15s]
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Workload", hide_short_help = true)]
     recovery_time: Option<Duration>,
     /// Random seed for operations and faults [default: random]

@@ -555,9 +555,12 @@ fn resolve_workload(plan: &mut Plan, system: &dyn System, workload: &dyn Workloa
     } else if plan.load.concurrency == 0 {
         plan.load.concurrency = CLIENTS_PER_NODE * nodes;
     }
-    // A store that is ready may still need a few elections, or a few slow operations, to serve.
+    // A store that is ready may still have to wait out a lease or a session that a failed node has left behind.
+    // Then it may need a few elections, or a few slow operations, to serve.
+    let timer = system.info().longest_timer.unwrap_or_default();
     let attempt = system.info().failover_time.max(system.info().op_timeout).unwrap_or_default();
-    let recovery_time = attempt.saturating_mul(3).max(plan.limits.recovery_time());
+    let needed = timer.saturating_add(attempt.saturating_mul(3));
+    let recovery_time = needed.max(plan.limits.recovery_time());
     plan.limits.recovery_time.get_or_insert(recovery_time);
     if plan.load.rate.is_some_and(|rate| !(rate.is_finite() && rate > 0.0)) {
         errors.push("--rate: expected a positive number, or max".into());
@@ -693,6 +696,18 @@ mod tests {
         let limits =
             validate(Plan::new("toy", 1), &registry, Consent::default()).unwrap().plan.limits;
         assert_eq!((limits.op_timeout.as_secs(), limits.recovery_time().as_secs()), (12, 36));
+    }
+
+    #[test]
+    fn a_healed_store_may_wait_out_its_longest_timer() {
+        let text = "schema = 2\nname = 'toy'\nsupports = ['read', 'write', 'cas']\n\
+            failover_time = '2s'\nlongest_timer = '40s'\n\
+            service = { start = 'toy', ready.run = 'true' }\n\
+            client = { run = ['toy-client'] }";
+        let registry = Registry::builtin().with_system_toml("toy", text);
+        let limits =
+            validate(Plan::new("toy", 1), &registry, Consent::default()).unwrap().plan.limits;
+        assert_eq!(limits.recovery_time().as_secs(), 46);
     }
 
     #[test]
