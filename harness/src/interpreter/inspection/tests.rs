@@ -323,6 +323,32 @@ fn a_refusal_is_undecided_if_too_little_was_seen_before_the_first_fault() {
 }
 
 #[test]
+fn a_slow_write_through_a_node_that_may_be_a_standby_is_awaited() {
+    let mut clients = Clients::new();
+    clients.order.is_disturbed = true;
+    clients.meet_fault(healthy);
+    clients.order = LoadOrder { number: 1, inspection: Some(SERVICE), ..clients.order.clone() };
+    clients.functions = &["read"];
+    (0..50).for_each(|_| assert_eq!(clients.tick(&healthy), None));
+
+    let write = &Invocation::new("write", Value::pair(Value::Int(0), Value::Nil));
+    let invocation = Op::new(OpType::Invoke, Process::Client(4), &write.f, write.value.clone());
+    let invocation = Op { time: clients.now, ..invocation };
+    clients.inspector.workload_invokes(4, write);
+    clients.inspector.observe(&context(clients.now), 4, &invocation);
+    for thread in [0, 2] {
+        clients.inspector.workload_invokes(thread, write);
+        clients.perform(thread, write, healthy(0, write));
+    }
+    let eight_seconds = 8_000_000_000 / TICK_NS;
+    (0..eight_seconds).for_each(|_| assert_eq!(clients.tick(&healthy), None));
+
+    let completion = Op { kind: OpType::Ok, time: clients.now, ..invocation };
+    clients.inspector.observe(&context(clients.now), 4, &completion);
+    assert_eq!(clients.tick(&healthy).map(|report| report.unasked), Some(Vec::new()));
+}
+
+#[test]
 fn a_new_primary_owes_each_kind_of_operation_that_the_old_one_served() {
     let mut clients = Clients { functions: &["read", "write", "poll"], ..Clients::new() };
     clients.meet_fault(refusing(|node, _| node != 1));

@@ -49,6 +49,8 @@ pub(super) struct WriteInspection {
 #[derive(Default)]
 struct Progress {
     was_asked: bool,
+    /// Whether its node, which may be a standby, has left a write unserved.
+    was_refused: bool,
     is_met: bool,
     is_failing: bool,
     failures: Streak,
@@ -128,6 +130,7 @@ impl WriteInspection {
         {
             // The node may be a standby.
             if answer == Answer::Unserved && duty.node().is_some() && !is_owed_by_node {
+                progress.was_refused = true;
                 continue;
             }
             progress.was_asked = true;
@@ -193,7 +196,8 @@ impl WriteInspection {
                 && served_until >= since.saturating_add(STEADY_WRITES_NS);
             let is_answered = progress.was_asked && !progress.is_failing;
             let patience = if is_answered { DECLINED_NS } else { UNANSWERED_NS };
-            let may_be_standby = duty.node().is_some() && self.through_all_nodes.is_empty();
+            // A standby that never answers always has a write pending. But a node's first write may only be slow.
+            let may_be_standby = progress.was_refused && self.through_all_nodes.is_empty();
             // Consumers rest for a while now and then, but they come back.
             let is_dropped = !matches!(duty, Duty::Deliver { .. })
                 && (pending_since.is_none() || may_be_standby)
