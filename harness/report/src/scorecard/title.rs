@@ -140,7 +140,7 @@ fn clause(spec: &FaultSpec, family: FaultFamily, rule: Victim) -> String {
         (_, "late-requests") => format!("get{s} the clients' requests late"),
         (_, "lost-replies") => format!("lose{s} the replies to clients"),
         (FaultFamily::Storm, _) => match spec.setting() {
-            Some((_, rules)) => format!("{is} in a storm without the rules {rules}"),
+            Some((_, rules)) => format!("{is} in a storm (without {rules})"),
             None => format!("{is} in a storm"),
         },
         (FaultFamily::Packets, _) => format!("get{s} a slow or lossy network"),
