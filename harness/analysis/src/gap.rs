@@ -33,6 +33,10 @@ pub struct Gap {
     /// The duty that the store did not meet, if that is the reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub duty: Option<Box<Duty>>,
+    /// Whether the store mostly waited for a processor from then to the end of its experiment. Unlike
+    /// [`GapCause::Starved`], that settles nothing: the machine's load is only one possible reason.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub had_busy_machine: bool,
 }
 
 /// The origin of a [`Gap`]. Every variant but the first three is a failure of deposed's own, which other runs

@@ -23,8 +23,10 @@ use super::timers::{Skew, Timers};
 
 /// The baseline comes before everything else in the first of this many parts of the budget.
 pub(super) const BASELINE_PARTS: u32 = 3;
-/// The default budget, unless the baseline needs more.
-const DEFAULT_BUDGET: Duration = Duration::from_secs(20 * 60);
+/// The least default budget.
+const DEFAULT_BUDGET_MIN: Duration = Duration::from_mins(20);
+/// The greatest default budget, unless even its extension would have no room for the baseline.
+const DEFAULT_BUDGET_MAX: Duration = Duration::from_mins(60);
 /// The most experiments in one trial, so that several workers can share the baseline.
 const FAULTS_PER_TRIAL: usize = 4;
 /// The time that the clients work before a fault, and that injecting and healing it is expected to take.
@@ -85,8 +87,7 @@ pub(super) enum Subject {
 }
 
 impl Subject {
-    /// The name in the coverage.
-    pub(super) fn name(&self) -> String {
+    fn name(&self) -> String {
         match self {
             Self::Long(long) => long.name(),
             Self::Storage { fault, target } => format!("{fault} on a needed {}", target.name()),
@@ -99,6 +100,11 @@ impl Subject {
             }
             Self::Minority => "a change of the largest minority".into(),
         }
+    }
+
+    /// The name in the coverage, of the experiment on one variant of the store.
+    pub(super) fn name_in(&self, variant: &Variant) -> String {
+        format!("{}: {}", variant.name, self.name())
     }
 
     /// Returns the guarantees that a store does not promise after it.
@@ -283,19 +289,27 @@ pub(crate) struct Estimate {
 impl Estimate {
     /// The least budget, in whole minutes, whose first part has room for the baseline.
     pub(crate) fn budget(&self) -> Duration {
-        Duration::from_secs((self.time * BASELINE_PARTS).as_secs().next_multiple_of(60))
+        whole_minutes(self.time * BASELINE_PARTS)
     }
 
     /// The budget of a validation for which the user gives none.
+    ///
+    /// What a third of it leaves of the baseline is played in its first extension, which is at least half as long.
+    /// So a baseline of 40 minutes gets an hour: 20 minutes at first, and then 20 of another 30.
     pub(crate) fn default_budget(&self) -> Duration {
-        self.budget().max(DEFAULT_BUDGET)
+        let most = DEFAULT_BUDGET_MAX.max(whole_minutes(self.time * 3 / 2));
+        self.budget().clamp(DEFAULT_BUDGET_MIN, most)
     }
+}
+
+fn whole_minutes(time: Duration) -> Duration {
+    Duration::from_secs(time.as_secs().next_multiple_of(60))
 }
 
 /// Estimates the baseline of a store for a number of workers.
 pub(crate) fn estimate(store: &Store, jobs: usize) -> Estimate {
     // The workloads run alone for a share of the budget, which in turn follows from the estimate.
-    let mut budget = DEFAULT_BUDGET;
+    let mut budget = DEFAULT_BUDGET_MIN;
     loop {
         let estimate = estimate_within(store, jobs, budget);
         if estimate.default_budget() <= budget {

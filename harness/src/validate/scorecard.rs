@@ -17,6 +17,7 @@ use deposed_report::scorecard::{
     self, CrashPointTable, Depth, Failovers, Omission, SCORECARD_SCHEMA, Scorecard,
 };
 
+use super::baseline;
 use super::cluster::UsableFault;
 use super::controls::ControlResults;
 use super::coverage::Coverage;
@@ -329,6 +330,7 @@ impl Scoring<'_> {
             Vec::from_iter(self.controls.iter().flat_map(ControlResults::omissions));
         omissions.extend_from_slice(&self.store.left_out);
         omissions.extend(self.faults_left_out());
+        omissions.extend(self.baseline_left_out());
         omissions.extend(omission("workload", self.workloads_left_out(), "in no conclusive trial"));
         omissions.extend(self.spoiled_trials());
         omissions.extend(self.blind_spots());
@@ -361,6 +363,22 @@ impl Scoring<'_> {
         omissions.extend(omission("fault", unproven, "tried, but never seen to take effect"));
         omissions.extend(omission("fault", untried, "not reached in the time"));
         omissions
+    }
+
+    /// Counts the experiments of the baseline to which no trial got. Their entries may have held under other faults.
+    fn baseline_left_out(&self) -> Option<Omission> {
+        let coverage = Coverage::default().with(self.records);
+        let cluster = &self.store.clusters[0].usable(self.records);
+        let mut names = Vec::new();
+        for (variant, experiments) in baseline::trials(self.store, cluster) {
+            names.extend(experiments.iter().map(|experiment| experiment.name_in(&variant)));
+        }
+        let is_unplayed = |name: &&String| coverage.count(Topic::Baseline, name).tried == 0;
+        let unplayed = names.iter().filter(is_unplayed).count();
+        (unplayed > 0).then(|| Omission {
+            what: format!("{unplayed} of the baseline's {} experiments with faults", names.len()),
+            why: "not reached".into(),
+        })
     }
 
     fn workloads_left_out(&self) -> BTreeSet<String> {

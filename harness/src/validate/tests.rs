@@ -532,6 +532,24 @@ fn any_seed_covers_the_baseline_in_the_first_half_of_the_default_budget() {
 }
 
 #[test]
+fn a_default_budget_exceeds_an_hour_only_if_its_baseline_needs_that() {
+    for (baseline, budget) in [(1, 20), (10, 30), (20, 60), (40, 60), (60, 90)] {
+        let estimate =
+            baseline::Estimate { experiments: 1, length: MINUTE, time: baseline * MINUTE };
+        assert_eq!(estimate.default_budget(), budget * MINUTE);
+    }
+}
+
+#[test]
+fn a_scorecard_says_how_much_of_the_baseline_was_not_reached() {
+    let mentions_baseline = |records: &[Record]| {
+        scorecard(records).left_out.iter().any(|omission| omission.what.contains("baseline"))
+    };
+    assert!(mentions_baseline(&healthy(0)[..3]));
+    assert!(!mentions_baseline(healthy(0)));
+}
+
+#[test]
 fn the_baseline_follows_the_timers_and_is_shared_by_the_workers() {
     let mut store = store_of("toy");
     let quick = baseline::estimate(&store, 1);
@@ -1741,6 +1759,35 @@ fn an_oddity_is_played_again_and_then_leaves_no_doubt() {
     plan::validate(plan, &registry, Consent::default()).unwrap();
     let judgement = scorecard(&records).judgement;
     assert_eq!((judgement.doubts.len(), judgement.seen_once[0].once_in), (0, Some(4)));
+}
+
+#[test]
+fn an_oddity_is_played_again_alone_only_if_the_machine_may_be_the_reason() {
+    let (mut records, replays) =
+        with_one_gap(GapCause::Store, &End::Checked { verdict: Verdict::Unknown });
+    let odd = replays[0].replay_of().unwrap();
+    records.retain(|record| record.replay_of().is_none());
+    let next_replay = |records: &[Record]| {
+        let (store, earlier, budget) = (&*TOY_STORE, &Coverage::default(), 10 * MINUTE);
+        let search =
+            Search { store, seed: 0, records, earlier, budget, remaining: budget, focus: None };
+        let trial = search.next().unwrap();
+        assert!(matches!(trial.purpose, Purpose::Replay { trial, .. } if trial == odd));
+        trial
+    };
+    assert!(!next_replay(&records).is_alone);
+
+    let mut busy = records.clone();
+    busy[odd - 1].outcome.as_mut().unwrap().run.unjudged[0].had_busy_machine = true;
+    assert!(next_replay(&busy).is_alone);
+
+    // A replay that was starved beside the others has settled nothing.
+    let mut starved = replays[0].clone();
+    let late = Gap::new("late").of(Guarantee::Progress).caused_by(GapCause::Starved);
+    starved.outcome.as_mut().unwrap().run.unjudged = vec![late];
+    records.push(starved);
+    assert_eq!(scorecard(&records).judgement.doubts.len(), 1);
+    assert!(next_replay(&records).is_alone);
 }
 
 #[test]

@@ -80,6 +80,19 @@ fn gaps(record: &RunRecord, history: &History) -> Vec<(Option<Guarantee>, GapCau
 const HEALED: &str = "ok:n1 ok:n2 ok-write:n1 partition:n2 heal:n2 final:";
 
 #[test]
+fn a_gap_says_whether_the_machine_was_busy() {
+    let unready = lasting(Duty::Ready { node: "n2".into() }, "port closed");
+    let history =
+        &ending_with(HEALED, [ExperimentEvent::CheckedLast { attempt: attempt(None, &[unready]) }]);
+    let busy = |record: &RunRecord| {
+        let run = Run { plan: &three_nodes(), record, history, crashes: &NO_CRASHES, checks: &[] };
+        Vec::from_iter(Assessment::new(run).unjudged().iter().map(|gap| gap.had_busy_machine))
+    };
+    assert_eq!(busy(&record(50.0)), [true]);
+    assert_eq!(busy(&RunRecord::default()), [false]);
+}
+
+#[test]
 fn the_last_checkpoint_is_judged_like_any_other() {
     let unready = [lasting(Duty::Ready { node: "n2".into() }, "port closed")];
     let attempts = [attempt(None, &unready), attempt(Some(Repair::Restart), &[])];

@@ -310,8 +310,7 @@ impl<'a> Search<'a> {
     ) -> Option<(Variant, Vec<(String, Subject)>)> {
         let mut parts = Vec::new();
         for (variant, all) in baseline::trials(self.store, cluster) {
-            let named =
-                all.into_iter().map(|one| (format!("{}: {}", variant.name, one.name()), one));
+            let named = all.into_iter().map(|one| (one.name_in(&variant), one));
             let open = Vec::from_iter(named.filter(|(name, _)| self.is_open(coverage, name)));
             if let Some((_, first)) = open.first() {
                 parts.push((first.ends(self.store), variant, open));

@@ -1,11 +1,14 @@
 //! Plays again what a trial could not judge. [`deposed_analysis::validation`] decides what follows from that.
+//!
+//! A replay that runs alone idles all other jobs, and first has to wait for their trials. For a store with long timers,
+//! that is a quarter of an hour. So it runs alone only if the machine's load may be the reason for what was seen.
 
 use std::time::Duration;
 
-use deposed_analysis::Gap;
 use deposed_analysis::validation::{
     follows_outage, is_convicted_in, is_replay_for, open_gaps, recurs_in, tries_in,
 };
+use deposed_analysis::{Gap, GapCause};
 
 use super::Search;
 use crate::campaign::TrialConfig;
@@ -52,12 +55,16 @@ impl Search<'_> {
 
     fn of_gaps(&self, record: &Record) -> Option<Trial> {
         let purpose = Purpose::Replay { trial: record.number, experiment: None };
+        // A starved replay counts for nothing. The trial that it was for gets another.
+        let attempts = self.replays_of(record).filter(|replay| !replay.was_starved());
         let replays =
-            Vec::from_iter(self.replays_of(record).filter(|replay| replay.checked_run().is_some()));
+            Vec::from_iter(attempts.clone().filter(|replay| replay.checked_run().is_some()));
         if record.was_starved() {
             let mut trial = Trial { purpose, is_alone: true, ..record.trial.clone() };
             trial.config.rate = trial.config.rate.map(|rate| (rate / 2.0).ceil());
-            let is_due = replays.is_empty() && self.replays_of(record).count() < REPLAYS_MAX;
+            let is_due = record.replay_of().is_none()
+                && replays.is_empty()
+                && attempts.count() < REPLAYS_MAX;
             return is_due.then_some(trial);
         }
         // What has recurred is a doubt, however often it is played.
@@ -67,7 +74,7 @@ impl Search<'_> {
         let replayed = replays.iter().copied().filter_map(Record::checked_run);
         let is_open = |gap: &&Gap| {
             let is_own = |replay: &&Record| is_replay_for(replay.replayed_experiment(), run, gap);
-            let own = Vec::from_iter(self.replays_of(record).filter(is_own));
+            let own = Vec::from_iter(attempts.clone().filter(is_own));
             let tries = own.iter().filter_map(|replay| {
                 Some(tries_in(replay.checked_run()?, replay.rounds_played(), run, gap))
             });
@@ -82,8 +89,10 @@ impl Search<'_> {
         let first = open_gaps(run).filter(is_open).min_by_key(|gap| gap.at_ms)?;
         let around = first.at_ms.and_then(|time_ms| repetition(record, time_ms));
         let whole = || Trial { purpose, credits: Vec::new(), ..record.trial.clone() };
-        // Alone, the machine's load is no explanation for what the replay sees.
-        Some(Trial { is_alone: true, goes_on: true, ..around.unwrap_or_else(whole) })
+        let is_alone = first.had_busy_machine
+            || first.cause == GapCause::Starved
+            || self.replays_of(record).any(Record::was_starved);
+        Some(Trial { is_alone, goes_on: true, ..around.unwrap_or_else(whole) })
     }
 }
 

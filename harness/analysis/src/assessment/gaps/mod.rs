@@ -147,7 +147,22 @@ impl Assessment<'_> {
                 of_workload.iter().filter(|&&own| !waived.contains(own) && is_at_stake(own));
             open.extend(promised.map(|&guarantee| gap.clone().of(guarantee)));
         }
+        for gap in &mut open {
+            gap.had_busy_machine = lacked_processor(self.run.record, self.rest_of_experiment(gap));
+        }
         open.into_iter().map(|gap| self.with_impact(gap)).collect()
+    }
+
+    /// Returns the time from a gap to the next experiment or the end of the run. Without a time, that is the whole run.
+    fn rest_of_experiment(&self, gap: &Gap) -> Interval {
+        let Some(at_ms) = gap.at_ms else { return Interval { from: 0, to: self.end_ns() } };
+        let next = self.experiments.iter().find(|later| later.began_ns / 1_000_000 > at_ms);
+        let from = at_ms * 1_000_000;
+        Interval { from, to: next.map_or(self.end_ns(), |next| next.began_ns).max(from) }
+    }
+
+    fn end_ns(&self) -> u64 {
+        self.run.history.ops().next_back().map_or(0, |last| last.time())
     }
 
     /// Adds to a gap the worst harm that it may hide.
