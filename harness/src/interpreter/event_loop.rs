@@ -47,6 +47,8 @@ const BURST_PATIENCE_NS: u64 = 250_000_000;
 
 /// The time for which a client may fail at what its thread once could do, before it is replaced.
 const STUCK_NS: u64 = 4_000_000_000;
+/// The time after which an idle client of a read-back makes room for one that cannot connect.
+const READ_BACK_IDLE_NS: u64 = 2_000_000_000;
 
 /// The state of one logical client thread.
 struct Slot {
@@ -55,6 +57,8 @@ struct Slot {
     worker: Worker,
     has_client: bool,
     has_asked_for_lock: bool,
+    /// The end of its last operation, if that was part of a read-back.
+    read_back_at: Option<u64>,
     in_flight: Option<InFlight>,
     /// How its reads and its writes have fared.
     service: [Service; 2],
@@ -121,8 +125,8 @@ pub(super) struct Interpreter {
     stats: Stats,
     next_progress: u64,
     takeovers: Takeovers,
-    /// The workloads whose clients were last allowed to work.
-    focus: Vec<String>,
+    /// The last time at which a client could not connect.
+    refused_at: u64,
 
     generator: Box<dyn Generator>,
     /// A failure of the generator or a client, after which nothing more is invoked.
@@ -175,6 +179,7 @@ impl Interpreter {
                 seat,
                 has_client: false,
                 has_asked_for_lock: false,
+                read_back_at: None,
                 in_flight: None,
                 service: Default::default(),
             }
@@ -212,7 +217,7 @@ impl Interpreter {
             heal_limit: nanos(spec.heal_limit),
             stats: Stats::new(now),
             takeovers: Takeovers::default(),
-            focus: Vec::new(),
+            refused_at: 0,
             next_progress: now + PROGRESS_NS,
             clock,
             context,
@@ -344,6 +349,7 @@ impl Interpreter {
             return None;
         }
         self.free_clients_of_former_leaders();
+        self.dismiss_clients_out_of_focus();
         match (self.fill_free_threads(), self.commit()) {
             (Idle::Wait(until), Ok(())) => until,
             (Idle::Done, Ok(())) => None,
@@ -506,7 +512,10 @@ impl Interpreter {
                 self.failure.get_or_insert(Ended::ClientFailed { reason });
                 (OpType::Info, None, error.to_string().into())
             }
-            Reply::NoClient(why) => (OpType::Fail, None, format!("no client: {why}").into()),
+            Reply::NoClient(why) => {
+                self.refused_at = at.time;
+                (OpType::Fail, None, format!("no client: {why}").into())
+            }
             Reply::Panicked(why) => (OpType::Info, None, format!("the client {why}").into()),
         };
         self.end(thread, at, kind, value, error, server);
@@ -569,17 +578,21 @@ impl Interpreter {
 
     /// Closes the idle clients of the workloads that have had their turn. With many clients for each, they
     /// would otherwise add up to more than the controller and the store can hold.
+    ///
+    /// A read-back uses the clients of all workloads, and a consumer must keep its client between its polls. So
+    /// those are closed only if they have long been idle while another cannot connect.
     fn dismiss_clients_out_of_focus(&mut self) {
         let focus = self.control.order().workloads;
-        if focus == self.focus {
+        if focus.is_empty() {
             return;
         }
-        self.focus = focus;
         for thread in 0..self.slots.len() {
             let slot = &self.slots[thread];
+            let is_needed =
+                slot.read_back_at.is_some_and(|at| self.refused_at < at + READ_BACK_IDLE_NS);
             // Closing a client that holds a lock might release it.
             let may_close = slot.has_client && slot.in_flight.is_none() && !slot.has_asked_for_lock;
-            if may_close && !slot.seat.is_among(&self.focus) {
+            if may_close && !is_needed && !slot.seat.is_among(&focus) {
                 self.threads.begin(thread);
                 self.replace_client(thread);
             }
@@ -629,6 +642,7 @@ impl Interpreter {
     ) {
         let slot = &mut self.slots[thread];
         let flight = slot.in_flight.take().expect("an operation that ends was in flight");
+        slot.read_back_at = flight.op.is_read_back.then_some(at.time);
         // The worker discards its client after an indeterminate result.
         slot.has_client &= kind != OpType::Info;
         // Only a recorded result is ever acknowledged, so this operation cannot take effect.
