@@ -8,7 +8,7 @@ use deposed_core::generator::{Threads, nanos};
 use deposed_core::scenario::Load;
 use deposed_core::{
     AcknowledgedWrite, Answer, ClientError, Function, GARBLED, Generator, Generators, Invocation,
-    LoadControl, NemesisEvent, Next, Node, NotRecorded, Thread,
+    LoadControl, LoadOrder, NemesisEvent, Next, Node, NotRecorded, Thread,
 };
 use deposed_history::fencing::final_phase;
 use deposed_history::{
@@ -579,17 +579,17 @@ impl Interpreter {
     /// Closes the idle clients of the workloads that have had their turn. With many clients for each, they
     /// would otherwise add up to more than the controller and the store can hold.
     ///
-    /// A read-back uses the clients of all workloads, and a consumer must keep its client between its polls. So
-    /// those are closed only if they have long been idle while another cannot connect.
+    /// A read-back uses the clients of all workloads, and a consumer must keep its client between its polls. So while
+    /// it lasts, those are closed only if they have long been idle when another cannot connect.
     fn dismiss_clients_out_of_focus(&mut self) {
-        let focus = self.control.order().workloads;
+        let LoadOrder { workloads: focus, inspection, .. } = self.control.order();
         if focus.is_empty() {
             return;
         }
         for thread in 0..self.slots.len() {
             let slot = &self.slots[thread];
-            let is_needed =
-                slot.read_back_at.is_some_and(|at| self.refused_at < at + READ_BACK_IDLE_NS);
+            let is_needed = inspection.is_some()
+                && slot.read_back_at.is_some_and(|at| self.refused_at < at + READ_BACK_IDLE_NS);
             // Closing a client that holds a lock might release it.
             let may_close = slot.has_client && slot.in_flight.is_none() && !slot.has_asked_for_lock;
             if may_close && !is_needed && !slot.seat.is_among(&focus) {

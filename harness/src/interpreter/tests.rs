@@ -10,12 +10,12 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use deposed_core::generator::{from_fn, from_iter, once};
+use deposed_core::generator::{from_fn, from_iter, once, side_by_side};
 use deposed_core::{
     Client, ClientError, ClientFactory, EventSender, Generator, Invocation, Node, Stop,
 };
 use deposed_history::{Header, Leader, Leadership, OpType, Value};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::*;
 use crate::run_dir::HISTORY;
@@ -434,6 +434,74 @@ fn concluding(control: &LoadControl, nodes: &[&str]) -> Option<Task<ExecutorResu
             .await
             .unwrap();
     })
+}
+
+/// A store with a limit on its connections.
+struct ConnectionSlots(Arc<Semaphore>);
+
+struct Connected {
+    _slot: OwnedSemaphorePermit,
+}
+
+#[async_trait]
+impl ClientFactory for ConnectionSlots {
+    async fn connect(&self, _node: &Node, _process: u32) -> Result<Box<dyn Client>, ClientError> {
+        match Arc::clone(&self.0).try_acquire_owned() {
+            Ok(_slot) => Ok(Box::new(Connected { _slot })),
+            Err(_) => Err(ClientError::Definite("too many connections".into())),
+        }
+    }
+}
+
+#[async_trait]
+impl Client for Connected {
+    async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
+        Ok(op.value.clone())
+    }
+}
+
+/// The workloads `a` and `b` with one client each, on a store that takes one connection.
+fn sharing_one_connection(generator: Box<dyn Generator>) -> RunSpec {
+    let part = |name: &str| Part { workload: name.into(), threads: 1, keyed: false };
+    let clients = Arc::new(ConnectionSlots(Semaphore::new(1).into()));
+    RunSpec { concurrency: 2, parts: vec![part("a"), part("b")], ..spec(generator, clients) }
+}
+
+/// Repeats an operation until it succeeds, and then sets `is_served`.
+fn until_served(is_served: &Arc<AtomicBool>) -> Box<dyn Generator> {
+    let (seen, set) = (Arc::clone(is_served), Arc::clone(is_served));
+    let attempts = from_fn(move |_, _| (!seen.load(Ordering::Relaxed)).then(|| op("ok")));
+    attempts.inspect(move |event| set.store(event.kind == OpType::Ok, Ordering::Relaxed)).boxed()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_is_busy_when_its_turn_ends_is_closed_afterwards() {
+    let (control, cut_short) = (LoadControl::default(), Arc::<AtomicBool>::default());
+    control.focus_on(&["a".into()]);
+    let turns = control.clone();
+    let first = once(op("ok")).inspect(move |_| turns.focus_on(&["b".into()]));
+    let both = side_by_side(vec![(1, first.boxed()), (1, until_served(&cut_short))]);
+    let run = plain(RunSpec { control, cut_short, ..sharing_one_connection(both.boxed()) }).await;
+    assert_eq!(run.outcome.totals.ok, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_clients_make_room_for_the_final_reads_of_other_workloads() {
+    let mut spec = sharing_one_connection(ops(&[]));
+    let (control, store, node) =
+        (spec.control.clone(), spec.clients.clone(), spec.nodes[0].clone());
+    control.focus_on(&["the last".into()]);
+    let reads = || (1, until_served(&Arc::default()));
+    spec.generators.final_phase = side_by_side(vec![reads(), reads()]).boxed();
+    let executor = executor(|_, _| async move {
+        control.inspect(deposed_core::InspectionKind::FinalOperations, None, LONG).await.unwrap();
+        // The last readiness check needs a connection too.
+        while store.connect(&node, 0).await.is_err() {
+            tokio::time::sleep(SHORT).await;
+        }
+    });
+    let run = perform(spec, executor, Interrupt::new()).await;
+    assert_eq!((run.outcome.ended, run.outcome.totals.ok), (Ended::Scenario, 2));
 }
 
 #[tokio::test(flavor = "multi_thread")]

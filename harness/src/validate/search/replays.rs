@@ -89,7 +89,9 @@ impl Search<'_> {
         let first = open_gaps(run).filter(is_open).min_by_key(|gap| gap.at_ms)?;
         let around = first.at_ms.and_then(|time_ms| repetition(record, time_ms));
         let whole = || Trial { purpose, credits: Vec::new(), ..record.trial.clone() };
-        let is_alone = first.had_busy_machine
+        // A full load would take the processors of the others, too.
+        let is_alone = record.trial.config.rate.is_none()
+            || first.had_busy_machine
             || first.cause == GapCause::Starved
             || self.replays_of(record).any(Record::was_starved);
         Some(Trial { is_alone, goes_on: true, ..around.unwrap_or_else(whole) })
