@@ -273,14 +273,26 @@ fn simulate_for(
     earlier: &Coverage,
     react: impl Fn(&Trial, &mut Outcome),
 ) -> Vec<Record> {
-    let mut records = Vec::<Record>::new();
-    let mut now = Duration::ZERO;
+    simulate_stage(Vec::new(), None, budget, seed, store, earlier, react)
+}
+
+/// Continues a validation that has some records, until its `budget` ends.
+fn simulate_stage(
+    mut records: Vec<Record>,
+    focus: Option<Focus>,
+    budget: Duration,
+    seed: u64,
+    store: &Store,
+    earlier: &Coverage,
+    react: impl Fn(&Trial, &mut Outcome),
+) -> Vec<Record> {
+    let ends = records.iter().flat_map(|record| &record.outcome).map(|outcome| outcome.ended_after);
+    let mut now = ends.max().unwrap_or_default();
     // The outcome that each running trial will have, with its position among the records.
     let mut running: Vec<(usize, Outcome)> = Vec::new();
     loop {
         let remaining = budget.saturating_sub(now);
-        let search =
-            Search { store, seed, records: &records, earlier, budget, remaining, focus: None };
+        let search = Search { store, seed, records: &records, earlier, budget, remaining, focus };
         let next = if running.len() < JOBS { search.next() } else { None };
         if let Some(trial) = next {
             let mut outcome = play(store, &trial.config, seed << 16 | records.len() as u64);
@@ -538,6 +550,22 @@ fn a_default_budget_exceeds_an_hour_only_if_its_baseline_needs_that() {
             baseline::Estimate { experiments: 1, length: MINUTE, time: baseline * MINUTE };
         assert_eq!(estimate.default_budget(), budget * MINUTE);
     }
+}
+
+#[test]
+fn a_default_budget_that_is_too_short_for_the_baseline_finishes_it_in_its_first_extension() {
+    let (store, earlier) = (&store_of("patroni"), &Coverage::default());
+    let estimate = baseline::estimate(store, JOBS);
+    let budget = estimate.default_budget();
+    assert!(budget < estimate.budget());
+    let flawless = |trial: &Trial, outcome: &mut Outcome| {
+        outcome.run = play_with(store, &trial.config, |_, _| false).run;
+    };
+    let first = simulate_for(budget, 1, store, earlier, flawless);
+    let all =
+        simulate_stage(first, Some(Focus::Verdict), budget * 3 / 2, 1, store, earlier, flawless);
+    let coverage = Coverage::default().with(&all);
+    assert_eq!(coverage.counts[&Topic::Baseline].len(), estimate.experiments);
 }
 
 #[test]
@@ -1766,7 +1794,7 @@ fn an_oddity_is_played_again_alone_only_if_the_machine_may_be_the_reason() {
     let (mut records, replays) =
         with_one_gap(GapCause::Store, &End::Checked { verdict: Verdict::Unknown });
     let odd = replays[0].replay_of().unwrap();
-    records.retain(|record| record.replay_of().is_none());
+    records.truncate(replays[0].number - 1);
     let next_replay = |records: &[Record]| {
         let (store, earlier, budget) = (&*TOY_STORE, &Coverage::default(), 10 * MINUTE);
         let search =

@@ -81,9 +81,10 @@ const HEALED: &str = "ok:n1 ok:n2 ok-write:n1 partition:n2 heal:n2 final:";
 
 #[test]
 fn a_gap_says_whether_the_machine_was_busy() {
-    let unready = lasting(Duty::Ready { node: "n2".into() }, "port closed");
+    let unready = [lasting(Duty::Ready { node: "n2".into() }, "port closed")];
+    let attempts = [attempt(None, &unready), attempt(Some(Repair::Restart), &[])];
     let history =
-        &ending_with(HEALED, [ExperimentEvent::CheckedLast { attempt: attempt(None, &[unready]) }]);
+        &ending_with(HEALED, attempts.map(|attempt| ExperimentEvent::CheckedLast { attempt }));
     let busy = |record: &RunRecord| {
         let run = Run { plan: &three_nodes(), record, history, crashes: &NO_CRASHES, checks: &[] };
         Vec::from_iter(Assessment::new(run).unjudged().iter().map(|gap| gap.had_busy_machine))
