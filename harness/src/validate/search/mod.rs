@@ -249,6 +249,8 @@ impl<'a> Search<'a> {
             (Kind::Reduction, is_late),
             (Kind::Challenges, challenges < with_faults.mul_f64(CHALLENGES_FIRST)),
             (Kind::Baseline, self.focus.is_none() && used < self.baseline_time() + of_challenges),
+            // By its share alone, the rest of it would wait behind the walks. Those get the next extension.
+            (Kind::Baseline, self.focus == Some(Focus::Verdict)),
         ];
         conditions.into_iter().filter(|&(_, is_urgent)| is_urgent).map(|(kind, _)| kind).collect()
     }
