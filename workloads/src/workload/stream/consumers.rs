@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use deposed_core::{Invocation, ROLLED_BACK, Thread, WITHHELD};
+use deposed_core::{Context, Invocation, ROLLED_BACK, Thread, WITHHELD};
 use deposed_history::{Op, OpType, Value};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
@@ -57,6 +57,8 @@ impl Uncommitted {
 
 #[derive(Default)]
 struct Consumer {
+    /// The process that has polled what is `uncommitted`.
+    process: u32,
     uncommitted: Uncommitted,
     /// The time for which it does nothing after its present operation, in nanoseconds.
     rest_ns: u64,
@@ -78,11 +80,15 @@ impl Consumers {
     pub(super) fn invoke(
         &mut self,
         thread: Thread,
-        time: u64,
+        cx: &Context<'_>,
         requests: &Requests,
         rng: &mut ChaCha8Rng,
     ) -> Invocation {
         let consumer = self.by_thread.entry(thread).or_default();
+        // A client is also replaced without a failure, between the turns of its workload.
+        if consumer.process != cx.processes[thread] {
+            *consumer = Consumer { process: cx.processes[thread], ..Consumer::default() };
+        }
         let commits = consumer.uncommitted.commit_steps();
         let is_busy = !commits.is_empty();
         let mut op = if requests.is_transactional {
@@ -94,14 +100,14 @@ impl Consumers {
         } else {
             requests::poll(requests.poll_step())
         };
-        if is_busy && time >= self.calm_until {
+        if is_busy && cx.time >= self.calm_until {
             let a_while = distance(rng, (self.suspension_ns / MS) as i64) as u64 * MS;
             match rng.random_range(0..4) {
                 0 => (op.then_crash, consumer.is_about_to_crash) = (true, true),
                 1 => consumer.rest_ns = a_while,
                 _ => (op.then_suspend, consumer.rest_ns) = (true, self.suspension_ns),
             }
-            self.calm_until = time + consumer.rest_ns + rng.random_range(CALM_NS);
+            self.calm_until = cx.time + consumer.rest_ns + rng.random_range(CALM_NS);
         }
         op
     }
@@ -119,5 +125,28 @@ impl Consumers {
         }
         let rest_ns = std::mem::take(&mut consumer.rest_ns);
         if is_ok { rest_ns } else { 0 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use deposed_history::Process;
+    use rand::SeedableRng;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_new_client_commits_nothing_that_the_last_one_polled() {
+        let commits_as = |process: u32| {
+            let mut consumers = Consumers::new(MS);
+            let reply = json!([["poll", { "0": [[7, 1]] }, []]]).into();
+            consumers.complete(0, &Op::new(OpType::Ok, Process::Client(0), "poll", reply));
+            let cx = &Context { time: 0, free: &[0], threads: &[0], processes: &[process] };
+            let rng = &mut ChaCha8Rng::seed_from_u64(1);
+            consumers.invoke(0, cx, &Requests::plain(), rng);
+            consumers.by_thread[&0].uncommitted.commit_steps().len()
+        };
+        assert_eq!((commits_as(0), commits_as(1)), (1, 0));
     }
 }

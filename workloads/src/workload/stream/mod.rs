@@ -128,7 +128,7 @@ impl Generator for Load {
         let op = if let Some(pair) = self.pair.as_mut().filter(|pair| pair.has(thread)) {
             pair.invoke(&self.requests, rng)
         } else if thread < self.consumer_count && !is_also_producer {
-            self.consumers.invoke(thread, cx.time, &self.requests, rng)
+            self.consumers.invoke(thread, cx, &self.requests, rng)
         } else {
             self.produce(rng)
         };
