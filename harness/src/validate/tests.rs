@@ -1796,9 +1796,10 @@ fn an_oddity_is_played_again_alone_only_if_the_machine_may_be_the_reason() {
     let odd = replays[0].replay_of().unwrap();
     records.truncate(replays[0].number - 1);
     let next_replay = |records: &[Record]| {
-        let (store, earlier, budget) = (&*TOY_STORE, &Coverage::default(), 10 * MINUTE);
-        let search =
-            Search { store, seed: 0, records, earlier, budget, remaining: budget, focus: None };
+        let (store, earlier) = (&*TOY_STORE, &Coverage::default());
+        // Late in the budget, a replay comes first whatever the earlier ones have cost.
+        let (budget, remaining) = (60 * MINUTE, 10 * MINUTE);
+        let search = Search { store, seed: 0, records, earlier, budget, remaining, focus: None };
         let trial = search.next().unwrap();
         assert!(matches!(trial.purpose, Purpose::Replay { trial, .. } if trial == odd));
         trial
