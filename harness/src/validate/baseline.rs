@@ -294,7 +294,7 @@ impl Estimate {
 
     /// The budget of a validation for which the user gives none.
     ///
-    /// What a third of it leaves of the baseline is played in its first extension, which is at least half as long.
+    /// The baseline gets a third of it, and is finished in the first extension, which is at least half as long.
     /// So a baseline of 40 minutes gets an hour: 20 minutes at first, and then 20 of another 30.
     pub(crate) fn default_budget(&self) -> Duration {
         let most = DEFAULT_BUDGET_MAX.max(whole_minutes(self.time * 3 / 2));
