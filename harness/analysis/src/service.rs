@@ -179,6 +179,12 @@ pub fn is_write(history: &History, op: &Call) -> bool {
         .is_some_and(|f| f.writes(&history.op(op.invocation()).value().to_value()))
 }
 
+/// Returns whether a leader may acknowledge a write without its peers. It may renew a lease by itself, as etcd's does.
+/// And a deletion may have found no key, which leaves nothing to replicate.
+pub(crate) fn may_be_local(history: &History, op: &Call) -> bool {
+    matches!(Function::of(history, op), Some(Function::Renew | Function::Delete))
+}
+
 /// Returns the steps with one name in the value of an operation on a stream.
 pub(crate) fn steps<'h>(value: ValueRef<'h>, name: &'h str) -> impl Iterator<Item = ListRef<'h>> {
     let all = value.as_list().into_iter().flat_map(ListRef::iter).filter_map(ValueRef::as_list);

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use deposed_core::{FaultFamily, Function};
+use deposed_core::FaultFamily;
 use deposed_history::{Call, Effect, History, Injection, Server, Value};
 
-use crate::service::{is_progress, is_write};
+use crate::service::{is_progress, is_write, may_be_local};
 use crate::{Assessment, acts_as};
 
 /// The injections of one fault that were skipped or whose effect was not confirmed.
@@ -71,12 +71,9 @@ impl Assessment<'_> {
             }
             for call in calls_within(history, injection) {
                 let Some(node) = history.op(call.invocation()).node() else { continue };
-                // A leader may renew a lease by itself, as etcd's does. And a deletion may have
-                // found no key, which leaves nothing to replicate.
-                let may_be_local =
-                    matches!(Function::of(history, call), Some(Function::Renew | Function::Delete));
-                let is_committed =
-                    is_write(history, call) && is_progress(history, call) && !may_be_local;
+                let is_committed = is_write(history, call)
+                    && is_progress(history, call)
+                    && !may_be_local(history, call);
                 let went_through_node =
                     !clients_move || is_served_by_own_node(history, call) == Some(true);
                 // A lost write is explained: its node did acknowledge it alone.

@@ -71,8 +71,8 @@ impl LeaderOverlap {
         let mut is_handover = true;
         for node in &nodes {
             let own = writes[first..last].iter().filter(|w| w.node == node && w.time.to <= time.to);
-            // The checker of locks judges what a late renewal has done.
-            let own = Vec::from_iter(own.filter(|write| !write.is_renewal));
+            // The checkers judge what a late renewal or deletion has done.
+            let own = Vec::from_iter(own.filter(|write| !write.may_be_local));
             counts.extend((!own.is_empty()).then(|| (node.clone(), own.len() as u64)));
             is_named &= own.iter().all(|write| write.primary.is_some());
             let is_rival = |other: &&AcknowledgedWrite<'_>| {

@@ -6,7 +6,7 @@ use deposed_history::{Call, Effect, Failover, History, Injection, Server};
 
 use crate::orchestration::leak_free_until;
 use crate::route::{SERVICE, presumed_server};
-use crate::service::steps;
+use crate::service::{may_be_local, steps};
 use crate::{Interval, is_progress, is_write, split};
 
 /// A write that made progress.
@@ -18,8 +18,8 @@ pub(crate) struct AcknowledgedWrite<'h> {
     pub(crate) primary: Option<Server<'h>>,
     /// That primary, or else its [`presumed_server`].
     pub(crate) node: &'h str,
-    /// Whether it only extends a lease, which a leader may do without its peers.
-    pub(crate) is_renewal: bool,
+    /// Whether a leader [may acknowledge it without its peers](may_be_local).
+    pub(crate) may_be_local: bool,
     /// The partition of its last send, whose leader the reply names, if it writes to a stream.
     partition: Option<&'h str>,
 }
@@ -72,7 +72,7 @@ pub(crate) fn acknowledged_writes(history: &History) -> Vec<AcknowledgedWrite<'_
             time: Interval::of_operation(history, call),
             primary,
             node,
-            is_renewal: Function::of(history, call) == Some(Function::Renew),
+            may_be_local: may_be_local(history, call),
             partition: last_partition(history, call),
         });
     }

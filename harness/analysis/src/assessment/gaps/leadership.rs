@@ -239,6 +239,7 @@ mod tests {
                 ("lead:a lead:a+b w:a w:b lead:b", "they acknowledged 1 and 1"),
                 ("lead:a/x+b/y w:a w:b w:a", ""),
                 ("lead:a lead:a+b renew:a via:b lead:b", ""),
+                ("lead:a lead:a+b delete:a via:b lead:b", ""),
             ],
         );
         let mut waived = plan(false);

@@ -14,7 +14,7 @@ use crate::SECOND;
 /// | `lead:a1/x+b`    | a poll in which a leads group x in epoch 1, and b also leads     |
 /// | `w:a1@k`         | a write to key k whose reply names a in epoch 1                  |
 /// | `via:a`          | a write by a client of a, whose reply names no node              |
-/// | `renew:a`        | the same for a renewal                                           |
+/// | `renew:a`        | the same for a renewal, and `delete:a` for a deletion            |
 /// | `fail:a@k`       | a write that fails                                               |
 /// | `pause:a heal:a` | a proven pause                                                   |
 pub(crate) fn history(script: &str) -> History {
@@ -59,7 +59,7 @@ pub(crate) fn history(script: &str) -> History {
             continue;
         }
         let end = if word == "fail" { OpType::Fail } else { OpType::Ok };
-        let f = if word == "renew" { "renew" } else { "write" };
+        let f = if let "renew" | "delete" = word { word } else { "write" };
         let server = (word == "w").then_some(Server { node, epoch: *epoch, leader: true });
         ops.extend([OpType::Invoke, end].map(|kind| Op {
             node: Some(node.as_str().into()),
