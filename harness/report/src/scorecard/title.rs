@@ -71,6 +71,10 @@ pub(super) fn failure(signature: &Signature) -> String {
             AnomalyKind::OrchestratorKill => "is killed by its orchestrator",
             _ => "crashes",
         },
+        // No client need have lost anything.
+        Guarantee::Durability if signature.anomaly == AnomalyKind::PositionRegression.as_str() => {
+            "reports a position that goes back"
+        }
         Guarantee::Durability => "loses acknowledged writes",
         Guarantee::LinearizableReads => "serves stale reads",
         Guarantee::Linearizability => "is not linearizable",
