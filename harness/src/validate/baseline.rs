@@ -18,11 +18,15 @@ use deposed_core::FaultFamily::{
 use deposed_history::disturbance::Links;
 
 use super::cluster::{SizedCluster, TargetRule, UsableFault};
+use super::coverage::Coverage;
 use super::store::{Store, Variant};
 use super::timers::{Skew, Timers};
+use crate::campaign::trial::{End, Goal, Record, Topic};
 
 /// The baseline comes before everything else in the first of this many parts of the budget.
 pub(super) const BASELINE_PARTS: u32 = 3;
+/// The number of times that an experiment is tried without an answer.
+const TRIES: usize = 2;
 /// The least default budget.
 const DEFAULT_BUDGET_MIN: Duration = Duration::from_mins(20);
 /// The greatest default budget, unless even its extension would have no room for the baseline.
@@ -275,6 +279,38 @@ fn client_experiments(cluster: &SizedCluster) -> Vec<Subject> {
         }
     }
     experiments
+}
+
+/// Returns whether an experiment is still to be played. It is done once it has given an answer or been tried twice.
+/// `coverage` is that of `records` alone, since each validation plays its own baseline.
+pub(super) fn is_open(records: &[Record], coverage: &Coverage, name: &str) -> bool {
+    let count = coverage.count(Topic::Baseline, name);
+    let goal = Goal::Choice { topic: Topic::Baseline, name: name.into() };
+    let is_planned_in =
+        |record: &&Record| record.trial.credits.iter().flatten().any(|credit| credit.goal == goal);
+    let has_failed = |record: &&Record| {
+        matches!(record.end(), Some(End::Failed { .. } | End::Unsupported { .. }))
+    };
+    let failures = records.iter().filter(has_failed).filter(is_planned_in).count();
+    count.answered == 0 && count.tried as usize + failures < TRIES
+}
+
+/// The names of the experiments with faults that have given no answer.
+pub(super) struct Unanswered {
+    pub(super) open: BTreeSet<String>,
+    pub(super) given_up: BTreeSet<String>,
+}
+
+/// Returns what the trials so far have left of the baseline.
+pub(super) fn unanswered(store: &Store, records: &[Record]) -> Unanswered {
+    let coverage = &Coverage::default().with(records);
+    let mut names = Vec::new();
+    for (variant, experiments) in trials(store, &store.clusters[0].usable(records)) {
+        names.extend(experiments.iter().map(|experiment| experiment.name_in(&variant)));
+    }
+    names.retain(|name| coverage.count(Topic::Baseline, name).answered == 0);
+    let (open, given_up) = names.into_iter().partition(|name| is_open(records, coverage, name));
+    Unanswered { open, given_up }
 }
 
 /// The size of a store's baseline.

@@ -232,7 +232,8 @@ impl Scoring<'_> {
             |need: &String| valid().all(|(_, outcome)| !outcome.unsupported.contains_key(need));
         let columns = self.columns(works);
         let unsupported = &self.columns(|_| true) - &columns;
-        Scope { unsupported, ..scope(self.store, columns, &self.coverage()) }
+        let open_experiments = baseline::unanswered(self.store, self.records).open.len() as u64;
+        Scope { unsupported, open_experiments, ..scope(self.store, columns, &self.coverage()) }
     }
 
     /// Returns the columns of the faults whose needs are met.
@@ -330,7 +331,8 @@ impl Scoring<'_> {
             Vec::from_iter(self.controls.iter().flat_map(ControlResults::omissions));
         omissions.extend_from_slice(&self.store.left_out);
         omissions.extend(self.faults_left_out());
-        omissions.extend(self.baseline_left_out());
+        let given_up = baseline::unanswered(self.store, self.records).given_up;
+        omissions.extend(omission("experiment", given_up, "tried twice, but never finished"));
         omissions.extend(omission("workload", self.workloads_left_out(), "in no conclusive trial"));
         omissions.extend(self.spoiled_trials());
         omissions.extend(self.blind_spots());
@@ -363,22 +365,6 @@ impl Scoring<'_> {
         omissions.extend(omission("fault", unproven, "tried, but never seen to take effect"));
         omissions.extend(omission("fault", untried, "not reached in the time"));
         omissions
-    }
-
-    /// Counts the experiments of the baseline to which no trial got. Their entries may have held under other faults.
-    fn baseline_left_out(&self) -> Option<Omission> {
-        let coverage = Coverage::default().with(self.records);
-        let cluster = &self.store.clusters[0].usable(self.records);
-        let mut names = Vec::new();
-        for (variant, experiments) in baseline::trials(self.store, cluster) {
-            names.extend(experiments.iter().map(|experiment| experiment.name_in(&variant)));
-        }
-        let is_unplayed = |name: &&String| coverage.count(Topic::Baseline, name).tried == 0;
-        let unplayed = names.iter().filter(is_unplayed).count();
-        (unplayed > 0).then(|| Omission {
-            what: format!("{unplayed} of the baseline's {} experiments with faults", names.len()),
-            why: "not reached".into(),
-        })
     }
 
     fn workloads_left_out(&self) -> BTreeSet<String> {
@@ -529,15 +515,14 @@ pub(super) fn scope(store: &Store, columns: BTreeSet<Column>, coverage: &Coverag
     let site = Site::taking_writes(&store.clusters[0]).name();
     let guarantees = store.guarantees();
     let waived = store.waived.clone();
-    let unsupported = BTreeSet::new();
     let writes_unseen = coverage.has_no_points(&site);
     Scope {
         columns,
-        unsupported,
         guarantees,
         waived,
         waived_under: store.probes.by_family.clone(),
         writes_unseen,
+        ..Scope::default()
     }
 }
 

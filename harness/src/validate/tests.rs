@@ -569,12 +569,21 @@ fn a_default_budget_that_is_too_short_for_the_baseline_finishes_it_in_its_first_
 }
 
 #[test]
-fn a_scorecard_says_how_much_of_the_baseline_was_not_reached() {
-    let mentions_baseline = |records: &[Record]| {
-        scorecard(records).left_out.iter().any(|omission| omission.what.contains("baseline"))
-    };
-    assert!(mentions_baseline(&healthy(0)[..3]));
-    assert!(!mentions_baseline(healthy(0)));
+fn a_full_table_is_not_valid_until_the_baseline_is_finished() {
+    assert_eq!(scorecard(healthy(0)).verdict(), Verdict::Valid);
+
+    // The same faults fill the table, but those of one trial are not the baseline's.
+    let mut records = healthy(0).to_vec();
+    let part = records.iter_mut().find(|record| record.trial.purpose == Purpose::Baseline);
+    part.unwrap().trial.credits.clear();
+    let card = scorecard(&records);
+    assert_eq!((card.verdict(), card.judgement.unchallenged().next()), (Verdict::Unknown, None));
+    assert!(card.files().iter().any(|file| file.text.contains("The baseline is not finished")));
+
+    let (store, earlier, budget) = (&*TOY_STORE, &Coverage::default(), 10 * MINUTE);
+    let (records, focus) = (&records, Some(Focus::Columns));
+    let last = Search { store, seed: 0, records, earlier, budget, remaining: budget, focus };
+    assert_eq!(last.next().map(|trial| trial.purpose), Some(Purpose::Baseline));
 }
 
 #[test]

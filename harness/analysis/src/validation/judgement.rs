@@ -28,6 +28,8 @@ pub struct Scope {
     pub waived_under: BTreeMap<FaultFamily, BTreeSet<Guarantee>>,
     /// Whether the store takes writes without passing any crash point.
     pub writes_unseen: bool,
+    /// The number of experiments of the baseline that are still to be played.
+    pub open_experiments: u64,
 }
 
 impl Scope {
@@ -154,6 +156,10 @@ pub struct Judgement {
     /// The headings of the columns whose faults do not work on the nodes. They do not affect the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unsupported_families: Vec<String>,
+    /// The number of experiments of the baseline that are still to be played. A full table does not make up for them:
+    /// an entry holds after any faults of its family, and these are the ones that outlast the store's timers.
+    #[serde(default)]
+    pub open_experiments: u64,
     /// The number of trials with a violation.
     pub invalid_trials: u64,
     /// The reason why the validation ended before its budget did, such as `SIGINT`.
@@ -225,13 +231,14 @@ impl Judgement {
             stalls: trials.iter().flat_map(CheckedTrial::stalls).collect(),
             untested_families: untested.iter().map(|column| column.title().into()).collect(),
             unsupported_families: unsupported.iter().map(|column| column.title().into()).collect(),
+            open_experiments: scope.open_experiments,
             invalid_trials: invalid.count() as u64,
             interrupted,
         }
     }
 
-    /// Returns `invalid` if any trial is. Otherwise the validation is `valid` if it ran to its end,
-    /// no trial casts doubt on the store, and no entry [lacks a challenge](Self::unchallenged) that it needs.
+    /// Returns `invalid` if any trial is. Otherwise the validation is `valid` if it ran to its end and played its
+    /// baseline, no trial casts doubt on the store, and no entry [lacks a challenge](Self::unchallenged) that it needs.
     pub fn verdict(&self) -> Verdict {
         if self.invalid_trials > 0 {
             Verdict::Invalid
@@ -246,6 +253,7 @@ impl Judgement {
         let has_evidence =
             self.guarantees.entries().any(|(.., entry)| matches!(entry, EntryResult::Held { .. }));
         let is_complete = self.interrupted.is_none()
+            && self.open_experiments == 0
             && self.untested_families.is_empty()
             && self.unchallenged().next().is_none();
         let is_in_doubt = self.doubts.iter().any(|doubt| fail_on.includes(doubt.gap.impact));

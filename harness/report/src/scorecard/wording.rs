@@ -95,9 +95,14 @@ impl Scorecard {
 
     /// Explains why the search is incomplete, in whole sentences.
     pub(crate) fn caveats(&self) -> Vec<String> {
-        let Judgement { interrupted, untested_families, doubts, .. } = &self.judgement;
+        let Judgement { interrupted, open_experiments, untested_families, doubts, .. } =
+            &self.judgement;
         let mut sentences =
             Vec::from_iter(interrupted.iter().map(|by| format!("The search was stopped by {by}.")));
+        if *open_experiments > 0 {
+            let experiments = counted(*open_experiments, "experiment");
+            sentences.push(format!("The baseline is not finished: it has {experiments} left."));
+        }
         if !untested_families.is_empty() {
             sentences.push(format!("No valid trial had: {}.", untested_families.join(", ")));
         }
@@ -113,8 +118,9 @@ impl Scorecard {
         if let more @ 1.. = open.len().saturating_sub(DOUBTS_SHOWN) {
             sentences.push(format!("The table shows {more} more such entries."));
         }
-        if self.verdict() == Verdict::Unknown && self.judgement.unchallenged().next().is_some() {
-            sentences.push("To fill the table, use --resume with a larger --budget.".into());
+        let needs_time = *open_experiments > 0 || self.judgement.unchallenged().next().is_some();
+        if self.verdict() == Verdict::Unknown && needs_time {
+            sentences.push("To test the rest, use --resume with a larger --budget.".into());
         }
         // The title of an `unknown` validation names the first doubt.
         let named = usize::from(self.verdict() == Verdict::Unknown);

@@ -67,8 +67,6 @@ const SHARES: [(Kind, f64); 9] = [
 ];
 /// The part of the budget after which reduction trials come before everything else.
 const SEARCH_UNTIL: f64 = 0.8;
-/// The number of times that an experiment of the baseline is tried without an answer.
-const BASELINE_TRIES: usize = 2;
 /// The part of the time so far up to which challenges come before the other kinds, and that up to which replays do.
 const CHALLENGES_FIRST: f64 = 0.6;
 const REPLAYS_FIRST: f64 = 0.3;
@@ -216,6 +214,9 @@ impl<'a> Search<'a> {
             Some(focus @ (Focus::Verdict | Focus::Columns)) => {
                 let mut needed = self.kinds_for_empty_entries();
                 needed.extend([Kind::Replay, Kind::Reduction]);
+                if !baseline::unanswered(self.store, self.records).open.is_empty() {
+                    needed.push(Kind::Baseline);
+                }
                 if focus == Focus::Verdict {
                     needed.extend([Kind::Challenges, Kind::Baseline]);
                 }
@@ -249,8 +250,8 @@ impl<'a> Search<'a> {
             (Kind::Reduction, is_late),
             (Kind::Challenges, challenges < with_faults.mul_f64(CHALLENGES_FIRST)),
             (Kind::Baseline, self.focus.is_none() && used < self.baseline_time() + of_challenges),
-            // By its share alone, the rest of it would wait behind the walks. Those get the next extension.
-            (Kind::Baseline, self.focus == Some(Focus::Verdict)),
+            // By its share alone, the rest of it would wait behind the walks, and `valid` needs all of it.
+            (Kind::Baseline, is_late || self.focus == Some(Focus::Verdict)),
         ];
         conditions.into_iter().filter(|&(_, is_urgent)| is_urgent).map(|(kind, _)| kind).collect()
     }
@@ -286,20 +287,10 @@ impl<'a> Search<'a> {
         part + outcomes.map(|outcome| outcome.took).sum::<Duration>().min(part / 2)
     }
 
-    /// Whether an experiment of the baseline is still to be played. It is done once it has given an answer or
-    /// been tried twice.
+    /// Whether an experiment of the baseline is [open](baseline::is_open), and no running trial has it.
     fn is_open(&self, coverage: &Coverage, name: &str) -> bool {
-        let count = coverage.count(Topic::Baseline, name);
         let goal = Goal::Choice { topic: Topic::Baseline, name: name.into() };
-        let is_planned_in = |record: &&Record| {
-            record.trial.credits.iter().flatten().any(|credit| credit.goal == goal)
-        };
-        let has_failed = |record: &&Record| {
-            matches!(record.end(), Some(End::Failed { .. } | End::Unsupported { .. }))
-        };
-        let failures = self.records.iter().filter(has_failed).filter(is_planned_in).count();
-        count.answered == 0
-            && count.tried as usize + failures < BASELINE_TRIES
+        baseline::is_open(self.records, coverage, name)
             && self.running_goals().all(|running| *running != goal)
     }
 
