@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use deposed_checkers::Guarantee;
 use serde::{Deserialize, Serialize};
 
+use crate::assessment::may_also_break;
 use crate::findings::{Finding, Status};
 use crate::run::Run;
 use crate::service::Service;
@@ -74,10 +76,13 @@ impl Metrics {
             .count();
         let needed = if is_mixed { tracking.len().max(1) } else { 1 };
         // The check of a register stops at its first violation, and any loss may lie behind that.
-        let is_cut_short = findings
-            .iter()
-            .any(|finding| finding.counts_keys() && finding.status == Status::Violation);
-        let verified = service.has_final_reads && decided >= needed && !is_cut_short;
+        let may_hide_loss = |finding: &Finding<'_>| {
+            let may_be_loss = |&own| may_also_break(own, Guarantee::Durability).is_some();
+            finding.status == Status::Violation
+                && (finding.counts_keys() || finding.guarantees.iter().any(may_be_loss))
+        };
+        let verified =
+            service.has_final_reads && decided >= needed && !findings.iter().any(may_hide_loss);
         let combine = |a: u64, b: u64| if is_mixed { a + b } else { a.max(b) };
         let lost = losses().map(|loss| loss.count).fold(0, combine).min(missing);
         // A figure that left out a workload with losses would contradict its page.
@@ -142,13 +147,12 @@ mod tests {
             let run = Run { plan, record, history, crashes: &NO_CRASHES, checks };
             Assessment::new(run).metrics.lost_writes
         };
-        let (kind, (key, summary, sentences, witness, edges)) =
-            (AnomalyKind::LostAckedWrite, Default::default());
-        let loss = Anomaly { kind, key, summary, sentences, witness, edges };
         assert_eq!(lost_writes(&[]), Some(0));
-        assert_eq!(
-            lost_writes(&[Analysis::from_findings("register", "", vec![loss], vec![])]),
-            None
-        );
+        for kind in [AnomalyKind::LostAckedWrite, AnomalyKind::CounterOutOfBounds] {
+            let (key, summary, sentences, witness, edges) = Default::default();
+            let loss = Anomaly { kind, key, summary, sentences, witness, edges };
+            let other = Analysis::from_findings("other", "", vec![loss], vec![]);
+            assert_eq!(lost_writes(&[other]), None);
+        }
     }
 }

@@ -102,15 +102,27 @@ fn violates(finding: &Finding<'_>, guarantee: Guarantee) -> bool {
     finding.status == Status::Violation && finding.guarantees.contains(&guarantee)
 }
 
-/// Returns whether a violation of one guarantee may be a violation of another that no checker has seen.
+/// Says why a violation of one guarantee may be a violation of another that no checker has seen, if it may.
 ///
 /// A violation of convergence may be one of durability: a diverged replica may lack an acknowledged write. Clients
 /// notice the loss only if they read that key from that replica, for example once it is the leader.
 ///
 /// A divergence that is waived implies nothing. In such a store a replica may lack a write by design, like a former
 /// primary that never rejoins, and durability is about what the clients can read.
-pub(crate) fn may_also_break(broken: Guarantee, other: Guarantee) -> bool {
-    (broken, other) == (Guarantee::Convergence, Guarantee::Durability)
+///
+/// A counter's value does not show what became of a single increment. One that reads 0 after 13 may have been erased,
+/// although the other workloads of the run have lost nothing.
+pub(crate) const fn may_also_break(broken: Guarantee, other: Guarantee) -> Option<&'static str> {
+    use Guarantee::{Convergence, CounterBounds, Durability, LinearizableReads, WritesOnce};
+    match (broken, other) {
+        (Convergence, Durability) => {
+            Some("the replicas disagree, so one may lack an acknowledged write")
+        }
+        (CounterBounds, Durability | LinearizableReads | WritesOnce) => {
+            Some("a counter is wrong, so increments were lost, applied twice, or missed by a read")
+        }
+        _ => None,
+    }
 }
 
 /// Returns the kinds of some findings, each once, in the order of the findings.
@@ -137,9 +149,10 @@ fn obstacle(assessment: &Assessment<'_>, guarantee: Guarantee) -> Option<Gap> {
     if assessment.run.checks.is_empty() {
         return Some(Gap::new("no checker ran"));
     }
-    let is_broken = |broken| assessment.findings.iter().any(|finding| violates(finding, broken));
-    if Guarantee::ALL.into_iter().any(|own| may_also_break(own, guarantee) && is_broken(own)) {
-        return Some(Gap::new("the replicas disagree, so one may lack an acknowledged write"));
+    let is_broken = |&own: &_| assessment.findings.iter().any(|finding| violates(finding, own));
+    let mut broken = Guarantee::ALL.into_iter().filter(is_broken);
+    if let Some(reason) = broken.find_map(|own| may_also_break(own, guarantee)) {
+        return Some(Gap::new(reason));
     }
     for check in checks_of(assessment, guarantee) {
         if let Some(part) = check.undecided.first() {
@@ -283,12 +296,13 @@ mod tests {
     }
 
     #[test]
-    fn writes_are_not_known_to_survive_on_replicas_that_disagree() {
+    fn writes_are_not_known_to_survive_if_replicas_disagree_or_a_counter_is_wrong() {
         let plan = plan(&[Guarantee::Durability], &[]);
         let script = "ok-write:n1 kill:n1 heal:n1 ok:n2 final: ok-write:n1 ok:n1";
         let durability = |analysis| results(&plan, script, vec![analysis]).1;
         assert_eq!(durability(silent()), ["held"]);
         assert_eq!(durability(finding(AnomalyKind::DigestMismatch)), ["not tested"]);
+        assert_eq!(durability(finding(AnomalyKind::CounterOutOfBounds)), ["not tested"]);
     }
 
     #[test]

@@ -191,7 +191,7 @@ impl GuaranteeTable {
     ) {
         let casts_doubt = |broken, other| {
             broken == other
-                || may_also_break(broken, other)
+                || may_also_break(broken, other).is_some()
                 || uses_power_switch
                     && broken == Guarantee::OneLeader
                     && KEPT_BY_POWER_SWITCH.contains(&other)
