@@ -19,9 +19,10 @@ use deposed_history::disturbance::Links;
 
 use super::cluster::{SizedCluster, TargetRule, UsableFault};
 use super::coverage::Coverage;
-use super::store::{Store, Variant};
+use super::store::{Store, StoreWorkload, Variant};
 use super::timers::{Skew, Timers};
-use crate::campaign::trial::{End, Goal, Record, Topic};
+use super::walk::name_alone;
+use crate::campaign::trial::{End, Goal, Purpose, Record, Topic, Trial};
 
 /// The baseline comes before everything else in the first of this many parts of the budget.
 pub(super) const BASELINE_PARTS: u32 = 3;
@@ -43,6 +44,11 @@ const TRIAL_OVERHEAD: Duration = Duration::from_secs(10);
 /// The bounds of the time for which each workload runs alone, and the number of such turns that equal the budget.
 const TIME_ALONE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(30));
 const TURNS_ALONE_PER_BUDGET: u32 = 60;
+
+/// The length of the trial of the timers, in long faults, each of which outlasts a lease.
+const TIMERS_LONG_FAULTS: u32 = 10;
+/// The least length of that trial.
+const TIMERS_TIME_MIN: Duration = Duration::from_secs(60);
 
 /// A fault's family and, for a clock fault, its skew.
 pub(super) type Part = (FaultFamily, Option<Skew>);
@@ -281,36 +287,88 @@ fn client_experiments(cluster: &SizedCluster) -> Vec<Subject> {
     experiments
 }
 
-/// Returns whether an experiment is still to be played. It is done once it has given an answer or been tried twice.
-/// `coverage` is that of `records` alone, since each validation plays its own baseline.
-pub(super) fn is_open(records: &[Record], coverage: &Coverage, name: &str) -> bool {
-    let count = coverage.count(Topic::Baseline, name);
+/// Returns the length of the last part of the baseline, unless no workload has leases or locks. It is one long trial
+/// without faults, because a timer that is mishandled once in a while shows only among many.
+pub(super) fn time_for_timers(store: &Store) -> Option<Duration> {
+    let time = (store.timers.long() * TIMERS_LONG_FAULTS).max(TIMERS_TIME_MIN);
+    store.workloads.iter().any(StoreWorkload::has_timers).then_some(time)
+}
+
+/// How far an experiment of the baseline has got.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// It is still to be played.
+    Open,
+    /// It was finished, or showed a violation.
+    Answered,
+    /// It was played, or does not work on the nodes, and has been given up without an answer.
+    Unanswered,
+    /// It has been given up unplayed, because its trials failed.
+    Failed,
+}
+
+impl Progress {
+    /// Returns that of the experiment with a name. `coverage` is that of `records` alone, since each validation plays
+    /// its own baseline.
+    pub(super) fn of(name: &str, records: &[Record], coverage: &Coverage) -> Self {
+        let count = coverage.count(Topic::Baseline, name);
+        if count.answered > 0 {
+            return Self::Answered;
+        }
+        Self::without_answer(count.tried as usize, trials_with(name, records))
+    }
+
+    /// Returns that of the [trial of the timers](time_for_timers).
+    pub(super) fn of_timers(records: &[Record]) -> Self {
+        let own = records.iter().filter(|record| record.trial.purpose == Purpose::Timers);
+        if own.clone().any(Record::is_conclusive) {
+            return Self::Answered;
+        }
+        Self::without_answer(own.clone().filter_map(Record::verdict).count(), own)
+    }
+
+    fn without_answer<'a>(played: usize, trials: impl Iterator<Item = &'a Record>) -> Self {
+        let (mut failed, mut unsupported) = (0, 0);
+        for end in trials.filter_map(Record::end) {
+            failed += usize::from(matches!(end, End::Failed { .. }));
+            unsupported += usize::from(matches!(end, End::Unsupported { .. }));
+        }
+        if played + unsupported + failed < TRIES {
+            Self::Open
+        } else if played + unsupported > 0 {
+            Self::Unanswered
+        } else {
+            Self::Failed
+        }
+    }
+}
+
+/// Returns the trials in which an experiment was planned, whether or not they got to it.
+pub(super) fn trials_with<'a>(
+    name: &str,
+    records: &'a [Record],
+) -> impl Iterator<Item = &'a Record> + use<'a> {
     let goal = Goal::Choice { topic: Topic::Baseline, name: name.into() };
-    let is_planned_in =
-        |record: &&Record| record.trial.credits.iter().flatten().any(|credit| credit.goal == goal);
-    let has_failed = |record: &&Record| {
-        matches!(record.end(), Some(End::Failed { .. } | End::Unsupported { .. }))
-    };
-    let failures = records.iter().filter(has_failed).filter(is_planned_in).count();
-    count.answered == 0 && count.tried as usize + failures < TRIES
+    let has_it = move |trial: &Trial| trial.credits.iter().flatten().any(|own| own.goal == goal);
+    records.iter().filter(move |record| has_it(&record.trial))
 }
 
-/// The names of the experiments with faults that have given no answer.
-pub(super) struct Unanswered {
-    pub(super) open: BTreeSet<String>,
-    pub(super) given_up: BTreeSet<String>,
-}
-
-/// Returns what the trials so far have left of the baseline.
-pub(super) fn unanswered(store: &Store, records: &[Record]) -> Unanswered {
+/// Returns the names of the experiments that have got as far as `progress`.
+pub(super) fn experiments(
+    progress: Progress,
+    store: &Store,
+    records: &[Record],
+) -> BTreeSet<String> {
     let coverage = &Coverage::default().with(records);
-    let mut names = Vec::new();
+    let mut names = BTreeSet::from_iter(store.groups().concat().iter().map(|own| name_alone(own)));
     for (variant, experiments) in trials(store, &store.clusters[0].usable(records)) {
         names.extend(experiments.iter().map(|experiment| experiment.name_in(&variant)));
     }
-    names.retain(|name| coverage.count(Topic::Baseline, name).answered == 0);
-    let (open, given_up) = names.into_iter().partition(|name| is_open(records, coverage, name));
-    Unanswered { open, given_up }
+    names.retain(|name| Progress::of(name, records, coverage) == progress);
+    if time_for_timers(store).is_some() && Progress::of_timers(records) == progress {
+        names.insert("leases and locks without faults".into());
+    }
+    names
 }
 
 /// The size of a store's baseline.
@@ -359,11 +417,11 @@ fn estimate_within(store: &Store, jobs: usize, budget: Duration) -> Estimate {
     let trials = trials(store, &store.clusters[0]);
     let mut busy = vec![Duration::ZERO; jobs.max(1)];
     busy[0] = time_alone(budget) * store.workloads.len() as u32 + TRIAL_OVERHEAD;
-    for (_, experiments) in &trials {
+    let time_of = |all: &[Subject]| all.iter().map(|one| one.time(store.timers)).sum();
+    let with_faults = trials.iter().map(|(_, experiments)| time_of(experiments));
+    for time in with_faults.chain(time_for_timers(store)) {
         busy.sort_unstable();
-        busy[0] +=
-            experiments.iter().map(|experiment| experiment.time(store.timers)).sum::<Duration>()
-                + TRIAL_OVERHEAD;
+        busy[0] += time + TRIAL_OVERHEAD;
     }
     Estimate {
         experiments: trials.iter().map(|(_, experiments)| experiments.len()).sum::<usize>()

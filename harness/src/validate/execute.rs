@@ -346,8 +346,8 @@ fn announce(campaigns: &Campaigns, baseline: &baseline::Estimate, jobs: usize, b
     ));
     if budget < baseline.budget() {
         campaigns.note(&format!(
-            "that is more than a third of the budget, so a part of it may be left out; --budget {} \
-             allows for all of it",
+            "that is more than a third of the budget, and `valid` needs all of it; --budget {} \
+             leaves it ample time",
             humantime::format_duration(baseline.budget()).to_string().replace(' ', "")
         ));
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use deposed_analysis::validation::{CheckedTrial, Column, Judgement, Scope};
+use deposed_analysis::validation::{CheckedTrial, Column, Judgement, Scope, UnplayedBaseline};
 use deposed_analysis::{
     Conditions, FindingRecord, FindingSummary, Gap, RunSummary, Severity, percentile,
 };
@@ -17,7 +17,7 @@ use deposed_report::scorecard::{
     self, CrashPointTable, Depth, Failovers, Omission, SCORECARD_SCHEMA, Scorecard,
 };
 
-use super::baseline;
+use super::baseline::{self, Progress};
 use super::cluster::UsableFault;
 use super::controls::ControlResults;
 use super::coverage::Coverage;
@@ -232,8 +232,11 @@ impl Scoring<'_> {
             |need: &String| valid().all(|(_, outcome)| !outcome.unsupported.contains_key(need));
         let columns = self.columns(works);
         let unsupported = &self.columns(|_| true) - &columns;
-        let open_experiments = baseline::unanswered(self.store, self.records).open.len() as u64;
-        Scope { unsupported, open_experiments, ..scope(self.store, columns, &self.coverage()) }
+        let count =
+            |progress| baseline::experiments(progress, self.store, self.records).len() as u64;
+        let baseline =
+            UnplayedBaseline { open: count(Progress::Open), failed: count(Progress::Failed) };
+        Scope { unsupported, baseline, ..scope(self.store, columns, &self.coverage()) }
     }
 
     /// Returns the columns of the faults whose needs are met.
@@ -331,8 +334,8 @@ impl Scoring<'_> {
             Vec::from_iter(self.controls.iter().flat_map(ControlResults::omissions));
         omissions.extend_from_slice(&self.store.left_out);
         omissions.extend(self.faults_left_out());
-        let given_up = baseline::unanswered(self.store, self.records).given_up;
-        omissions.extend(omission("experiment", given_up, "tried twice, but never finished"));
+        let unanswered = baseline::experiments(Progress::Unanswered, self.store, self.records);
+        omissions.extend(omission("experiment", unanswered, "not finished in two trials"));
         omissions.extend(omission("workload", self.workloads_left_out(), "in no conclusive trial"));
         omissions.extend(self.spoiled_trials());
         omissions.extend(self.blind_spots());

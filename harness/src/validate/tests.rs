@@ -578,12 +578,41 @@ fn a_full_table_is_not_valid_until_the_baseline_is_finished() {
     part.unwrap().trial.credits.clear();
     let card = scorecard(&records);
     assert_eq!((card.verdict(), card.judgement.unchallenged().next()), (Verdict::Unknown, None));
-    assert!(card.files().iter().any(|file| file.text.contains("The baseline is not finished")));
+    assert!(card.files().iter().any(|file| file.text.contains("The search did not reach")));
 
     let (store, earlier, budget) = (&*TOY_STORE, &Coverage::default(), 10 * MINUTE);
     let (records, focus) = (&records, Some(Focus::Columns));
     let last = Search { store, seed: 0, records, earlier, budget, remaining: budget, focus };
     assert_eq!(last.next().map(|trial| trial.purpose), Some(Purpose::Baseline));
+}
+
+#[test]
+fn a_baseline_whose_trials_fail_is_not_finished() {
+    for purpose in [Purpose::Baseline, Purpose::Timers] {
+        let records = simulate(0, |trial, outcome| {
+            if trial.purpose == purpose {
+                outcome.end = End::Failed { reason: "no space left".into() };
+            }
+        });
+        let card = scorecard(&records);
+        assert!(card.judgement.unplayed_baseline.failed > 0, "{purpose:?}");
+        assert_eq!(card.verdict(), Verdict::Unknown);
+    }
+}
+
+#[test]
+fn an_experiment_that_outlasts_its_trial_gets_a_longer_one() {
+    let records = simulate(0, |trial, outcome| {
+        if trial.purpose == Purpose::Baseline && trial.config.time <= trial.estimate * 3 {
+            outcome.run.experiments.truncate(1);
+            outcome.run.experiments[0].is_cut_off = true;
+        }
+    });
+    let longer = |record: &Record| {
+        record.trial.purpose == Purpose::Baseline
+            && record.trial.config.time > record.trial.estimate * 3
+    };
+    assert!(records.iter().any(longer));
 }
 
 #[test]

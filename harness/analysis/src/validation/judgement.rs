@@ -28,8 +28,18 @@ pub struct Scope {
     pub waived_under: BTreeMap<FaultFamily, BTreeSet<Guarantee>>,
     /// Whether the store takes writes without passing any crash point.
     pub writes_unseen: bool,
-    /// The number of experiments of the baseline that are still to be played.
-    pub open_experiments: u64,
+    /// What is missing of the baseline.
+    pub baseline: UnplayedBaseline,
+}
+
+/// The numbers of the baseline's experiments that were not played. A full table does not make up for them: an entry
+/// holds after any faults of its family, and these are the ones that outlast the store's timers.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnplayedBaseline {
+    /// Those that only need more time.
+    pub open: u64,
+    /// Those that were given up because their trials failed.
+    pub failed: u64,
 }
 
 impl Scope {
@@ -156,10 +166,9 @@ pub struct Judgement {
     /// The headings of the columns whose faults do not work on the nodes. They do not affect the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unsupported_families: Vec<String>,
-    /// The number of experiments of the baseline that are still to be played. A full table does not make up for them:
-    /// an entry holds after any faults of its family, and these are the ones that outlast the store's timers.
+    /// What is missing of the baseline.
     #[serde(default)]
-    pub open_experiments: u64,
+    pub unplayed_baseline: UnplayedBaseline,
     /// The number of trials with a violation.
     pub invalid_trials: u64,
     /// The reason why the validation ended before its budget did, such as `SIGINT`.
@@ -231,7 +240,7 @@ impl Judgement {
             stalls: trials.iter().flat_map(CheckedTrial::stalls).collect(),
             untested_families: untested.iter().map(|column| column.title().into()).collect(),
             unsupported_families: unsupported.iter().map(|column| column.title().into()).collect(),
-            open_experiments: scope.open_experiments,
+            unplayed_baseline: scope.baseline,
             invalid_trials: invalid.count() as u64,
             interrupted,
         }
@@ -253,7 +262,7 @@ impl Judgement {
         let has_evidence =
             self.guarantees.entries().any(|(.., entry)| matches!(entry, EntryResult::Held { .. }));
         let is_complete = self.interrupted.is_none()
-            && self.open_experiments == 0
+            && self.unplayed_baseline == UnplayedBaseline::default()
             && self.untested_families.is_empty()
             && self.unchallenged().next().is_none();
         let is_in_doubt = self.doubts.iter().any(|doubt| fail_on.includes(doubt.gap.impact));

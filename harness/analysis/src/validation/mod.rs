@@ -17,6 +17,8 @@ pub use doubts::{
     TrialGap, follows_outage, is_convicted_in, is_replay_for, is_starved, open_gaps, recurs_in,
     tries_in,
 };
-pub use judgement::{CheckedTrial, Judgement, Scope, UnfilledEntry, verdict_of_trial};
+pub use judgement::{
+    CheckedTrial, Judgement, Scope, UnfilledEntry, UnplayedBaseline, verdict_of_trial,
+};
 pub use needs::FaultsNeeded;
 pub use table::{EntryResult, GuaranteeTable, Row};

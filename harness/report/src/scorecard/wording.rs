@@ -95,13 +95,16 @@ impl Scorecard {
 
     /// Explains why the search is incomplete, in whole sentences.
     pub(crate) fn caveats(&self) -> Vec<String> {
-        let Judgement { interrupted, open_experiments, untested_families, doubts, .. } =
+        let Judgement { interrupted, unplayed_baseline, untested_families, doubts, .. } =
             &self.judgement;
         let mut sentences =
             Vec::from_iter(interrupted.iter().map(|by| format!("The search was stopped by {by}.")));
-        if *open_experiments > 0 {
-            let experiments = counted(*open_experiments, "experiment");
-            sentences.push(format!("The baseline is not finished: it has {experiments} left."));
+        for (count, why) in [
+            (unplayed_baseline.open, "The search did not reach"),
+            (unplayed_baseline.failed, "Trials that failed prevented"),
+        ] {
+            let experiments = counted(count, "experiment");
+            sentences.extend((count > 0).then(|| format!("{why} {experiments} of the baseline.")));
         }
         if !untested_families.is_empty() {
             sentences.push(format!("No valid trial had: {}.", untested_families.join(", ")));
@@ -118,7 +121,8 @@ impl Scorecard {
         if let more @ 1.. = open.len().saturating_sub(DOUBTS_SHOWN) {
             sentences.push(format!("The table shows {more} more such entries."));
         }
-        let needs_time = *open_experiments > 0 || self.judgement.unchallenged().next().is_some();
+        let needs_time =
+            unplayed_baseline.open > 0 || self.judgement.unchallenged().next().is_some();
         if self.verdict() == Verdict::Unknown && needs_time {
             sentences.push("To test the rest, use --resume with a larger --budget.".into());
         }

@@ -26,7 +26,7 @@ use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::avoidance::Avoidance;
-use super::baseline::{self, BASELINE_PARTS, Subject};
+use super::baseline::{self, BASELINE_PARTS, Progress, Subject};
 use super::cluster::SizedCluster;
 use super::coverage::Coverage;
 use super::findings::{FindingGroup, group};
@@ -35,7 +35,7 @@ use super::scorecard;
 use super::store::{Store, StoreWorkload, Variant};
 use super::walk::{self, log_uniform};
 use crate::campaign::TrialConfig;
-use crate::campaign::trial::{End, Focus, Goal, Purpose, Record, Topic, Trial};
+use crate::campaign::trial::{Focus, Goal, Purpose, Record, Trial};
 use crate::shrink::remedy;
 
 /// The kinds of trial that share the time.
@@ -71,11 +71,7 @@ const SEARCH_UNTIL: f64 = 0.8;
 const CHALLENGES_FIRST: f64 = 0.6;
 const REPLAYS_FIRST: f64 = 0.3;
 
-/// The length of the trial without faults, in long faults, each of which outlasts a lease.
-const TIMERS_LONG_FAULTS: u32 = 10;
-/// The least length of that trial.
-const TIMERS_TIME_MIN: Duration = Duration::from_secs(60);
-/// The least number of keys that each workload uses at once in that trial.
+/// The least number of keys that each workload uses at once in the trial of the timers.
 const TIMED_KEYS: usize = 21;
 /// The least length of any trial.
 const TRIAL_TIME_MIN: Duration = Duration::from_secs(5);
@@ -214,7 +210,7 @@ impl<'a> Search<'a> {
             Some(focus @ (Focus::Verdict | Focus::Columns)) => {
                 let mut needed = self.kinds_for_empty_entries();
                 needed.extend([Kind::Replay, Kind::Reduction]);
-                if !baseline::unanswered(self.store, self.records).open.is_empty() {
+                if !baseline::experiments(Progress::Open, self.store, self.records).is_empty() {
                     needed.push(Kind::Baseline);
                 }
                 if focus == Focus::Verdict {
@@ -287,11 +283,10 @@ impl<'a> Search<'a> {
         part + outcomes.map(|outcome| outcome.took).sum::<Duration>().min(part / 2)
     }
 
-    /// Whether an experiment of the baseline is [open](baseline::is_open), and no running trial has it.
+    /// Whether an experiment of the baseline is still to be played, and no running trial has it.
     fn is_open(&self, coverage: &Coverage, name: &str) -> bool {
-        let goal = Goal::Choice { topic: Topic::Baseline, name: name.into() };
-        baseline::is_open(self.records, coverage, name)
-            && self.running_goals().all(|running| *running != goal)
+        Progress::of(name, self.records, coverage) == Progress::Open
+            && baseline::trials_with(name, self.records).all(|record| record.outcome.is_some())
     }
 
     /// The first open experiments of the baseline, each with its name. Parts that are alike are joined until they are
@@ -337,7 +332,9 @@ impl<'a> Search<'a> {
         let estimate =
             fit(&mut experiments, |(_, experiment)| experiment.time(timers), room, most)?;
         let sized = self.store.clusters.iter().find(|other| other.nodes == variant.nodes)?;
-        let (_, first) = &experiments[0];
+        let (name, first) = &experiments[0];
+        // A store that outlasted the time limit of an earlier trial would outlast the same limit again.
+        let attempt = 1 + baseline::trials_with(name, self.records).count() as u32;
         let probing = self.store.probes.families_beyond(&first.ends(self.store));
         let left_out = &avoided.families | &probing;
         let walk =
@@ -347,24 +344,23 @@ impl<'a> Search<'a> {
             settings: variant.settings,
             nodes: variant.nodes,
             faults: walk.faults,
-            ..self.fixed_steps(estimate, most, rng)
+            ..self.fixed_steps(estimate * attempt, most, rng)
         };
         Some(Trial { credits: walk.credits, ..Trial::new(Purpose::Baseline, config, estimate) })
     }
 
-    /// The last part of the baseline: one long trial without faults, of the workloads with leases and
-    /// locks. A timer that is mishandled once in a while shows only among many.
+    /// The [trial of the timers](baseline::time_for_timers).
     fn timers(&self, avoided: &Avoidance, most: Duration, rng: &mut ChaCha8Rng) -> Option<Trial> {
-        let is_done = |record: &Record| {
-            record.trial.purpose == Purpose::Timers && record.end() != Some(&End::CutOff)
-        };
+        let is_running =
+            |record: &Record| record.trial.purpose == Purpose::Timers && record.outcome.is_none();
         let mut timed =
             Vec::from_iter(self.store.workloads.iter().filter(|workload| workload.has_timers()));
         let names = timed.iter().map(|workload| workload.name.clone()).collect();
         let workloads = self.filtered(names, &avoided.workloads, rng);
         timed.retain(|workload| workloads.contains(&workload.name));
-        let time = (self.store.timers.long() * TIMERS_LONG_FAULTS).max(TIMERS_TIME_MIN);
-        if timed.is_empty() || time > most || self.records.iter().any(is_done) {
+        let time = baseline::time_for_timers(self.store)?;
+        let is_open = Progress::of_timers(self.records) == Progress::Open;
+        if !is_open || time > most || self.records.iter().any(is_running) {
             return None;
         }
         let nodes = self.store.clusters[0].nodes;
