@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use deposed_checkers::Guarantee;
 use serde::{Deserialize, Serialize};
 
-use crate::assessment::may_also_break;
-use crate::findings::{Finding, Status};
+use crate::findings::{Finding, Status, may_also_break};
 use crate::run::Run;
 use crate::service::Service;
 use crate::statistics::{percentile, round};

@@ -21,7 +21,6 @@ use super::cluster::{SizedCluster, TargetRule, UsableFault};
 use super::coverage::Coverage;
 use super::store::{Store, StoreWorkload, Variant};
 use super::timers::{Skew, Timers};
-use super::walk::name_alone;
 use crate::campaign::trial::{End, Goal, Purpose, Record, Topic, Trial};
 
 /// The baseline comes before everything else in the first of this many parts of the budget.
@@ -285,6 +284,11 @@ fn client_experiments(cluster: &SizedCluster) -> Vec<Subject> {
         }
     }
     experiments
+}
+
+/// The name in the coverage of the experiment in which a workload runs alone.
+pub(super) fn name_alone(workload: &str) -> String {
+    format!("{workload} alone")
 }
 
 /// Returns the length of the last part of the baseline, unless no workload has leases or locks. It is one long trial

@@ -10,6 +10,7 @@ use deposed_history::Disturbance;
 
 use super::challenges::Scene;
 use super::status::{GuaranteeResult, GuaranteeStatus};
+use crate::findings::may_also_break;
 use crate::{Assessment, Finding, Gap, GapCause, Status};
 
 /// Decides the workload's guarantees, those of every run, and any other that a finding breaks.
@@ -100,29 +101,6 @@ fn weigh(assessment: &Assessment<'_>, scene: &Scene<'_>, guarantee: Guarantee) -
 
 fn violates(finding: &Finding<'_>, guarantee: Guarantee) -> bool {
     finding.status == Status::Violation && finding.guarantees.contains(&guarantee)
-}
-
-/// Says why a violation of one guarantee may be a violation of another that no checker has seen, if it may.
-///
-/// A violation of convergence may be one of durability: a diverged replica may lack an acknowledged write. Clients
-/// notice the loss only if they read that key from that replica, for example once it is the leader.
-///
-/// A divergence that is waived implies nothing. In such a store a replica may lack a write by design, like a former
-/// primary that never rejoins, and durability is about what the clients can read.
-///
-/// A counter's value does not show what became of a single increment. One that reads 0 after 13 may have been erased,
-/// although the other workloads of the run have lost nothing.
-pub(crate) const fn may_also_break(broken: Guarantee, other: Guarantee) -> Option<&'static str> {
-    use Guarantee::{Convergence, CounterBounds, Durability, LinearizableReads, WritesOnce};
-    match (broken, other) {
-        (Convergence, Durability) => {
-            Some("the replicas disagree, so one may lack an acknowledged write")
-        }
-        (CounterBounds, Durability | LinearizableReads | WritesOnce) => {
-            Some("a counter is wrong, so increments were lost, applied twice, or missed by a read")
-        }
-        _ => None,
-    }
 }
 
 /// Returns the kinds of some findings, each once, in the order of the findings.

@@ -29,7 +29,6 @@ use crate::timeline::Timeline;
 use crate::upgrade::Upgrade;
 pub(crate) use challenges::missing_instrument;
 pub use exposure::FailedInjections;
-pub(crate) use guarantees::may_also_break;
 pub(crate) use status::NOT_PROMISED;
 pub use status::{GuaranteeResult, GuaranteeStatus};
 

@@ -6,8 +6,9 @@ use deposed_checkers::Guarantee;
 use deposed_core::Instrument;
 use serde::{Deserialize, Serialize};
 
-use crate::assessment::{NOT_PROMISED, may_also_break, missing_instrument};
+use crate::assessment::{NOT_PROMISED, missing_instrument};
 use crate::column::Column;
+use crate::findings::may_also_break;
 
 /// The outcome for each guarantee under each family of faults.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

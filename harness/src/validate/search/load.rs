@@ -13,7 +13,7 @@ use deposed_core::scenario::{Condition, Step};
 use super::{RATE_MIN, Search};
 use crate::campaign::TrialConfig;
 use crate::campaign::trial::{Purpose, Record, Trial};
-use crate::validate::baseline::time_alone;
+use crate::validate::baseline::{name_alone, time_alone};
 use crate::validate::coverage::Coverage;
 use crate::validate::store::WALK_OP_TIMEOUT;
 use crate::validate::walk::{self, WARM_UP};
@@ -42,7 +42,7 @@ impl Search<'_> {
         let cluster = &self.store.clusters[0];
         let turn = time_alone(self.budget);
         let open_in = |mut group: Vec<String>| {
-            group.retain(|workload| self.is_open(coverage, &walk::name_alone(workload)));
+            group.retain(|workload| self.is_open(coverage, &name_alone(workload)));
             group.truncate(most.div_duration_f64(turn) as usize);
             (!group.is_empty()).then_some(group)
         };

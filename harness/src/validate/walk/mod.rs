@@ -39,7 +39,7 @@ use self::moves::Relation;
 pub(super) use self::phase::Phase;
 use self::planner::Planner;
 pub(super) use self::planner::{Walk, log_uniform};
-use super::baseline::{CLIENTS_GIVE_UP, LongFault, Subject};
+use super::baseline::{CLIENTS_GIVE_UP, LongFault, Subject, name_alone};
 use super::cluster::{SizedCluster, TargetRule, UsableFault};
 use super::coverage::Coverage;
 use super::crash_points::{Row, Site};
@@ -151,11 +151,6 @@ pub(super) fn plan(request: &Request<'_>, coverage: Coverage, rng: &mut ChaCha8R
     }
     fill(p, injections);
     planner.into_walk("walk", tests_quorums)
-}
-
-/// The name in the coverage of the experiment in which a workload runs alone.
-pub(super) fn name_alone(workload: &str) -> String {
-    format!("{workload} alone")
 }
 
 /// Plans one experiment without faults for each workload, in which only that runs.
