@@ -74,7 +74,8 @@ impl Metrics {
             })
             .count();
         let needed = if is_mixed { tracking.len().max(1) } else { 1 };
-        // The check of a register stops at its first violation, and any loss may lie behind that.
+        // The check of a register stops at its first violation, and any loss may lie behind that. A wrong counter
+        // or a diverged replica may be a loss that no checker counts.
         let may_hide_loss = |finding: &Finding<'_>| {
             let may_be_loss = |&own| may_also_break(own, Guarantee::Durability).is_some();
             finding.status == Status::Violation

@@ -169,7 +169,7 @@ pub(crate) enum Focus {
     /// Whatever a default budget has left open: doubts, reductions, the baseline and the entries that were not reached.
     /// After those, the other kinds of trial get back the time that they have lost.
     Verdict,
-    /// What keeps the verdict open: replays, empty entries and the rest of the baseline. Reductions can crowd those out.
+    /// The replays, empty entries and baseline experiments that keep the verdict open. Reductions can crowd those out.
     /// Only findings of safety are still reduced, and first: they have settled the verdict, and users quote them.
     Columns,
 }

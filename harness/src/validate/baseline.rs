@@ -300,7 +300,7 @@ pub(super) fn time_for_timers(store: &Store) -> Option<Duration> {
 
 /// How far an experiment of the baseline has got.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(super) enum ExperimentStatus {
     /// It is still to be played.
     Open,
     /// It was finished, or showed a violation.
@@ -311,8 +311,8 @@ pub(super) enum Progress {
     Failed,
 }
 
-impl Progress {
-    /// Returns that of the experiment with a name. `coverage` is that of `records` alone, since each validation plays
+impl ExperimentStatus {
+    /// Returns the status of the experiment with a name. `coverage` is that of `records` alone, since each validation plays
     /// its own baseline.
     pub(super) fn of(name: &str, records: &[Record], coverage: &Coverage) -> Self {
         let count = coverage.count(Topic::Baseline, name);
@@ -322,7 +322,7 @@ impl Progress {
         Self::without_answer(count.tried as usize, trials_with(name, records))
     }
 
-    /// Returns that of the [trial of the timers](time_for_timers).
+    /// Returns the status of the [trial of the timers](time_for_timers).
     pub(super) fn of_timers(records: &[Record]) -> Self {
         let own = records.iter().filter(|record| record.trial.purpose == Purpose::Timers);
         if own.clone().any(Record::is_conclusive) {
@@ -357,9 +357,9 @@ pub(super) fn trials_with<'a>(
     records.iter().filter(move |record| has_it(&record.trial))
 }
 
-/// Returns the names of the experiments that have got as far as `progress`.
+/// Returns the names of the experiments that have a status.
 pub(super) fn experiments(
-    progress: Progress,
+    status: ExperimentStatus,
     store: &Store,
     records: &[Record],
 ) -> BTreeSet<String> {
@@ -368,8 +368,8 @@ pub(super) fn experiments(
     for (variant, experiments) in trials(store, &store.clusters[0].usable(records)) {
         names.extend(experiments.iter().map(|experiment| experiment.name_in(&variant)));
     }
-    names.retain(|name| Progress::of(name, records, coverage) == progress);
-    if time_for_timers(store).is_some() && Progress::of_timers(records) == progress {
+    names.retain(|name| ExperimentStatus::of(name, records, coverage) == status);
+    if time_for_timers(store).is_some() && ExperimentStatus::of_timers(records) == status {
         names.insert("leases and locks without faults".into());
     }
     names

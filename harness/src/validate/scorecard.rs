@@ -17,7 +17,7 @@ use deposed_report::scorecard::{
     self, CrashPointTable, Depth, Failovers, Omission, SCORECARD_SCHEMA, Scorecard,
 };
 
-use super::baseline::{self, Progress};
+use super::baseline::{self, ExperimentStatus};
 use super::cluster::UsableFault;
 use super::controls::ControlResults;
 use super::coverage::Coverage;
@@ -232,10 +232,11 @@ impl Scoring<'_> {
             |need: &String| valid().all(|(_, outcome)| !outcome.unsupported.contains_key(need));
         let columns = self.columns(works);
         let unsupported = &self.columns(|_| true) - &columns;
-        let count =
-            |progress| baseline::experiments(progress, self.store, self.records).len() as u64;
-        let baseline =
-            UnplayedBaseline { open: count(Progress::Open), failed: count(Progress::Failed) };
+        let count = |status| baseline::experiments(status, self.store, self.records).len() as u64;
+        let baseline = UnplayedBaseline {
+            open: count(ExperimentStatus::Open),
+            failed: count(ExperimentStatus::Failed),
+        };
         Scope { unsupported, baseline, ..scope(self.store, columns, &self.coverage()) }
     }
 
@@ -334,7 +335,8 @@ impl Scoring<'_> {
             Vec::from_iter(self.controls.iter().flat_map(ControlResults::omissions));
         omissions.extend_from_slice(&self.store.left_out);
         omissions.extend(self.faults_left_out());
-        let unanswered = baseline::experiments(Progress::Unanswered, self.store, self.records);
+        let unanswered =
+            baseline::experiments(ExperimentStatus::Unanswered, self.store, self.records);
         omissions.extend(omission("experiment", unanswered, "not finished in two trials"));
         omissions.extend(omission("workload", self.workloads_left_out(), "in no conclusive trial"));
         omissions.extend(self.spoiled_trials());

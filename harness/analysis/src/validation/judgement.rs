@@ -28,7 +28,7 @@ pub struct Scope {
     pub waived_under: BTreeMap<FaultFamily, BTreeSet<Guarantee>>,
     /// Whether the store takes writes without passing any crash point.
     pub writes_unseen: bool,
-    /// What is missing of the baseline.
+    /// The numbers of the baseline's experiments that were not played.
     pub baseline: UnplayedBaseline,
 }
 
@@ -166,7 +166,7 @@ pub struct Judgement {
     /// The headings of the columns whose faults do not work on the nodes. They do not affect the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unsupported_families: Vec<String>,
-    /// What is missing of the baseline.
+    /// The numbers of the baseline's experiments that were not played.
     #[serde(default)]
     pub unplayed_baseline: UnplayedBaseline,
     /// The number of trials with a violation.

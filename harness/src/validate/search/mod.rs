@@ -26,7 +26,7 @@ use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::avoidance::Avoidance;
-use super::baseline::{self, BASELINE_PARTS, Progress, Subject};
+use super::baseline::{self, BASELINE_PARTS, ExperimentStatus, Subject};
 use super::cluster::SizedCluster;
 use super::coverage::Coverage;
 use super::findings::{FindingGroup, group};
@@ -210,7 +210,9 @@ impl<'a> Search<'a> {
             Some(focus @ (Focus::Verdict | Focus::Columns)) => {
                 let mut needed = self.kinds_for_empty_entries();
                 needed.extend([Kind::Replay, Kind::Reduction]);
-                if !baseline::experiments(Progress::Open, self.store, self.records).is_empty() {
+                if !baseline::experiments(ExperimentStatus::Open, self.store, self.records)
+                    .is_empty()
+                {
                     needed.push(Kind::Baseline);
                 }
                 if focus == Focus::Verdict {
@@ -285,7 +287,7 @@ impl<'a> Search<'a> {
 
     /// Whether an experiment of the baseline is still to be played, and no running trial has it.
     fn is_open(&self, coverage: &Coverage, name: &str) -> bool {
-        Progress::of(name, self.records, coverage) == Progress::Open
+        ExperimentStatus::of(name, self.records, coverage) == ExperimentStatus::Open
             && baseline::trials_with(name, self.records).all(|record| record.outcome.is_some())
     }
 
@@ -359,7 +361,7 @@ impl<'a> Search<'a> {
         let workloads = self.filtered(names, &avoided.workloads, rng);
         timed.retain(|workload| workloads.contains(&workload.name));
         let time = baseline::time_for_timers(self.store)?;
-        let is_open = Progress::of_timers(self.records) == Progress::Open;
+        let is_open = ExperimentStatus::of_timers(self.records) == ExperimentStatus::Open;
         if !is_open || time > most || self.records.iter().any(is_running) {
             return None;
         }
