@@ -333,9 +333,15 @@ impl ExperimentStatus {
 
     fn without_answer<'a>(played: usize, trials: impl Iterator<Item = &'a Record>) -> Self {
         let (mut failed, mut unsupported) = (0, 0);
-        for end in trials.filter_map(Record::end) {
-            failed += usize::from(matches!(end, End::Failed { .. }));
-            unsupported += usize::from(matches!(end, End::Unsupported { .. }));
+        for record in trials {
+            match record.end() {
+                // Of several experiments, any one may be what the nodes do not support.
+                Some(End::Unsupported { .. }) if record.trial.credits.len() <= 1 => {
+                    unsupported += 1
+                }
+                Some(End::Unsupported { .. } | End::Failed { .. }) => failed += 1,
+                _ => {}
+            }
         }
         if played + unsupported + failed < TRIES {
             Self::Open

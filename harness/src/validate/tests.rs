@@ -588,10 +588,16 @@ fn a_full_table_is_not_valid_until_the_baseline_is_finished() {
 
 #[test]
 fn a_baseline_whose_trials_fail_is_not_finished() {
-    for purpose in [Purpose::Baseline, Purpose::Timers] {
+    let failed = End::Failed { reason: "no space left".into() };
+    let unsupported = End::Unsupported { reason: "no device mapper".into() };
+    for (purpose, end) in [
+        (Purpose::Baseline, &failed),
+        (Purpose::Baseline, &unsupported),
+        (Purpose::Timers, &failed),
+    ] {
         let records = simulate(0, |trial, outcome| {
             if trial.purpose == purpose {
-                outcome.end = End::Failed { reason: "no space left".into() };
+                outcome.end = end.clone();
             }
         });
         let card = scorecard(&records);
