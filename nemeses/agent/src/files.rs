@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::member::with_store_files;
 use crate::session::Session;
 use crate::sys::account::Owner;
 use crate::sys::files::{self, parent_of};
@@ -46,7 +47,7 @@ pub enum FileChange {
     Create,
     /// Removes the file, if it exists.
     Remove,
-    /// Syncs the file system that holds the file.
+    /// Syncs the file system that holds the file. For a member, the path is that in its container.
     SyncFileSystem,
 }
 
@@ -70,7 +71,8 @@ impl Request for ChangeFile {
             }
             FileChange::Create => write_part(path, 0, &[]).map_err(AgentError::at("create", path)),
             FileChange::Remove => files::remove(path),
-            FileChange::SyncFileSystem => files::sync_file_system(path),
+            FileChange::SyncFileSystem => with_store_files(|| Ok(files::sync_file_system(path)))
+                .map_err(AgentError::at("sync", path))?,
         }
     }
 }

@@ -9,6 +9,7 @@ use deposed_agent::deployment::{
     ReadyCheck, ReadyState, RecordChange, RegisterService, ServiceAction, ServiceId, ServiceSpec,
     Steps,
 };
+use deposed_agent::files::{ChangeFile, FileChange};
 use deposed_agent::member::{ContainerId, Member};
 use deposed_agent::trace::{Action, Call, IoKind, Restarts, Trace, TracedService, Trigger, When};
 use deposed_agent::{
@@ -298,6 +299,15 @@ fn the_log_begins_with_the_run_and_outlasts_the_pod() {
         "for part in 'P last ' 'F words'; do echo \"$(date -u +%FT%T.%NZ) stderr $part\" >>{file}; done; rm -r /var/log/pods"
     ));
     assert_eq!(host.log("a"), "inner\nlast words");
+}
+
+#[test]
+fn a_sync_finds_its_directory_in_the_container() {
+    let mut host = Host::new();
+    host.start_pod("a", IDLE);
+    host.member("a").sh("mkdir only-here");
+    let path = "/data/only-here".into();
+    host.member("a").ask(&ChangeFile { path, change: FileChange::SyncFileSystem });
 }
 
 #[test]
