@@ -23,6 +23,9 @@ use crate::run_dir::read_json;
 pub(crate) const COMMAND: &str = "campaign-task";
 /// The time that a child gets to react to a signal before the next, stronger one is sent.
 pub(super) const GRACE: Duration = Duration::from_secs(60);
+/// The same for a child that is stopped although it does not hang. Its last checkpoint and final reads may take
+/// minutes, and the next signal would lose the store's logs and the verdict.
+const GRACE_TO_FINISH: Duration = Duration::from_mins(5);
 /// The exit code of a Rust program that has panicked.
 const PANICKED: i32 = 101;
 
@@ -100,7 +103,8 @@ pub(super) fn run(
                 _ => Signal::SIGKILL,
             };
             kill(Pid::from_raw(child.id() as i32), signal)?;
-            (deadline, signals) = (Instant::now() + GRACE.min(timeout), signals + 1);
+            let grace = if is_interrupted && signals == 0 { GRACE_TO_FINISH } else { GRACE };
+            (deadline, signals) = (Instant::now() + grace.min(timeout), signals + 1);
         }
         std::thread::sleep(Duration::from_millis(100));
     }
