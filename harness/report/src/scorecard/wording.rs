@@ -166,7 +166,7 @@ impl Scorecard {
         let earlier =
             if self.depth.continues_earlier { ", counting earlier validations" } else { "" };
         let mut faults = format!(
-            "{}, {}; {moves_tried} of {moves} combinations of a fault and a target{earlier}",
+            "{}, {}; at least {moves_tried} of {moves} combinations of a fault and a target{earlier}",
             counted(self.depth.experiments, "finished experiment"),
             counted(injections, "proven injection"),
         );
@@ -241,7 +241,7 @@ impl ScorecardFinding {
         let rate = self.with_defaults;
         match (rate.hits, rate.runs) {
             _ if set.is_empty() => "none changed by the search".into(),
-            (_, 0) => format!("{set}; not tried with the defaults"),
+            (_, 0) => format!("{set}; whether it also occurs with the defaults is not known"),
             (0, runs) => {
                 format!("{set}; not seen with the defaults in {}", counted(runs.into(), "run"))
             }
