@@ -207,7 +207,7 @@ anomaly_kinds! {
     /// The orchestrator ended a member's container, and no fault explains that.
     OrchestratorKill = "orchestrator-kill" breaks [NoCrash];
     /// A service did not start again on its own data.
-    CannotRestart = "cannot-restart" breaks [NoCrash];
+    CannotRestart = "cannot-restart" breaks [NoCrash, Recovery];
     /// A node, or the whole store, did not serve again after all faults were healed.
     NoRecovery = "no-recovery" breaks [Recovery];
     /// No node would read acknowledged data after all faults were healed.

@@ -85,6 +85,8 @@ pub enum Guarantee {
 impl Guarantee {
     /// All guarantees, in the order in which tables list them.
     pub const ALL: [Self; 22] = *Self::VARIANTS.as_array().expect("one for each variant");
+    /// The guarantees that a run tests whatever its workload.
+    pub const OF_EVERY_RUN: [Self; 2] = [Self::Recovery, Self::NoCrash];
 
     /// Returns the name that files use: `linearizable_reads`.
     pub fn name(self) -> String {

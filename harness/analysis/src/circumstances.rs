@@ -52,16 +52,15 @@ impl Assessment<'_> {
             return finding.loss_windows().min();
         }
         let time = *finding.times.first()?;
-        let is_duty = |guarantee: &Guarantee| {
-            matches!(guarantee, Guarantee::Recovery | Guarantee::Progress | Guarantee::Convergence)
-        };
+        let is_duty = matches!(
+            finding.kind.guarantees()[0],
+            Guarantee::Recovery | Guarantee::Progress | Guarantee::Convergence
+        );
         let is_in_read_back = ReadBackRecord::all(self.run.history).iter().any(|read_back| {
             let end = read_back.ended.time;
             (end.saturating_sub(read_back.attempt.took_ns)..=end).contains(&time)
         });
-        let is_dated = time <= self.timeline.load_end
-            && !is_in_read_back
-            && !finding.kind.guarantees().iter().any(is_duty);
+        let is_dated = time <= self.timeline.load_end && !is_in_read_back && !is_duty;
         is_dated.then_some(Interval { from: time, to: time })
     }
 }

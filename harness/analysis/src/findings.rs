@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use deposed_checkers::{Analysis, Anomaly, AnomalyKind, Guarantee};
-use deposed_core::plan::Plan;
 use deposed_core::scenario::Repair;
 use deposed_core::{FaultFamily, Waivers};
 use deposed_history::{History, Injection, Position};
@@ -92,7 +91,7 @@ impl<'a> Finding<'a> {
 
     /// An outage by the orchestrator is no cause of a crash or a kill, but its result.
     fn may_follow_from(&self, fault: &Injection) -> bool {
-        !fault.is_by_orchestrator() || self.kind.guarantees() != [Guarantee::NoCrash]
+        !fault.is_by_orchestrator() || self.kind.guarantees()[0] != Guarantee::NoCrash
     }
 
     /// Returns the time by which it had been observed, in nanoseconds. No later fault caused it.
@@ -189,15 +188,21 @@ impl<'a> Finding<'a> {
         nearby.into_iter().map(|i| &faults[i]).collect()
     }
 
-    /// Keeps the guarantees that the workload tests. A violation does not break those that were waived by then.
-    fn narrow(&mut self, plan: &Plan, history: &History, waivers: &Waivers) {
+    /// Keeps the guarantees that the run tests. A violation does not break those that were waived by then.
+    fn narrow(&mut self, &Run { plan, history, crashes, .. }: &Run<'_>, waivers: &Waivers) {
         let witness = self.examples.first().into_iter().flat_map(|first| &first.witness);
         let starts = witness.filter_map(|&position| Interval::of_event(history, position));
-        let waived = waivers.at(starts.map(|event| event.from).max().unwrap_or(u64::MAX));
+        let last_start = starts.map(|event| event.from).max();
+        // A crash has no witness among the operations.
+        let own_crashes = crashes.found.iter().filter(|crash| crash.kind == *self.kind);
+        let first_crash = own_crashes.map(|crash| crash.time_ns.unwrap_or(0).max(0) as u64).min();
+        let waived = waivers.at(last_start.or(first_crash).unwrap_or(u64::MAX));
         let is_violation = self.status == Status::Violation;
         let is_broken = |guarantee: &Guarantee| !is_violation || !waived.contains(*guarantee);
         let tested = plan.workload.guarantees_of(self.workload);
-        self.guarantees.retain(|guarantee| tested.contains(guarantee) && is_broken(guarantee));
+        let is_tested =
+            |one: &Guarantee| tested.contains(one) || Guarantee::OF_EVERY_RUN.contains(one);
+        self.guarantees.retain(|guarantee| is_tested(guarantee) && is_broken(guarantee));
         if let Some(broken) = self.analysis.broken_by(self.kind).filter(|_| is_violation) {
             self.guarantees = broken;
         }
@@ -300,7 +305,7 @@ pub(crate) fn group<'a>(run: &Run<'a>, waivers: &Waivers, excuses: &Excuses) -> 
         let mut witnesses = finding.examples.iter().flat_map(|anomaly| &anomaly.witness);
         finding.workload = witnesses.find_map(|&position| run.history.get(position)?.workload());
         // These two read the checker's first example, which no limit on examples changes.
-        finding.narrow(run.plan, run.history, waivers);
+        finding.narrow(run, waivers);
         finding.attribute(run.history, excuses);
         finding.locate(run);
     }

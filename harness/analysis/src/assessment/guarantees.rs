@@ -16,7 +16,7 @@ use crate::{Assessment, Finding, Gap, GapCause, Status};
 /// Decides the workload's guarantees, those of every run, and any other that a finding breaks.
 pub(crate) fn table(assessment: &Assessment<'_>) -> Vec<GuaranteeResult> {
     let plan = assessment.run.plan;
-    let mut rows = BTreeSet::from([Guarantee::Recovery, Guarantee::NoCrash]);
+    let mut rows = BTreeSet::from(Guarantee::OF_EVERY_RUN);
     rows.extend(plan.workload.guarantees.iter().copied());
     if plan.system.failover_time.is_some() {
         rows.insert(Guarantee::Progress);
@@ -159,7 +159,7 @@ fn checks_of<'a>(assessment: &'a Assessment<'_>, guarantee: Guarantee) -> Vec<&'
 
 #[cfg(test)]
 mod tests {
-    use deposed_checkers::{Anomaly, Undecided};
+    use deposed_checkers::{Anomaly, Budget, Checker, Undecided};
     use deposed_core::plan::Plan;
 
     use super::*;
@@ -228,6 +228,31 @@ mod tests {
             ["", "final: ok-write:n1 ok:n1"].map(verdict),
             [Verdict::Unknown, Verdict::Valid]
         );
+    }
+
+    #[test]
+    fn a_node_that_cannot_restart_has_not_recovered_unless_that_was_no_longer_promised() {
+        // Each word takes two seconds, so the second fault lasts from 8 s to 11 s.
+        let survived = "ok-write:n1 kill:n1 heal:n1 ok-write:n1";
+        let end = "final: ok-write:n1 ok:n1";
+        for (fault, crash_s, expected) in
+            [("kill", 11, "violated"), ("corrupt", 5, "violated"), ("corrupt", 11, "waived")]
+        {
+            let kind = AnomalyKind::CannotRestart;
+            let time_ns = Some(crash_s * crate::SECOND as i64);
+            let found = vec![crate::Crash { kind, time_ns, ..crate::Crash::on("n2") }];
+            let crashes = &crate::Crashes { found, ..Default::default() };
+            let history = &history(&format!("{survived} {fault}:n2 heal:n2 {end}"));
+            let analysis = crashes.check(history, &Budget::default());
+            let checks = &[Check { analysis, elapsed_ms: 0 }];
+            let plan = &plan(&[], &["damage=false"]);
+            let record = &RunRecord::default();
+            let rows = Assessment::new(Run { plan, record, history, crashes, checks }).guarantees;
+            let result_of = |guarantee| {
+                rows.iter().find(|row| row.guarantee == guarantee).unwrap().status.as_str()
+            };
+            assert_eq!(Guarantee::OF_EVERY_RUN.map(result_of), [expected, "violated"], "{fault}");
+        }
     }
 
     #[test]
