@@ -198,6 +198,16 @@ fn a_scenario_can_spare_what_the_setup_has_not_synced() {
 }
 
 #[test]
+fn a_scenario_does_not_begin_if_its_data_cannot_be_synced() {
+    let sandbox = Sandbox::new();
+    let link_to_itself = "cd /var/lib/deposed; rm -r toy; ln -s toy toy";
+    crate::toy::write_store(&sandbox, link_to_itself, "");
+    sandbox.write("sync.toml", "sync_first = true\nsteps = [{ inject = 'pause' }]");
+    sandbox.run("run toy --scenario sync.toml").exits(2).prints(&["the scenario did not begin"]);
+    assert_eq!(sandbox.json("results.json")["experiments"], serde_json::json!([]));
+}
+
+#[test]
 fn a_node_that_gives_up_on_a_full_disk_is_restarted() {
     let prelude = "rm -f /tmp/gave-up; \
         (while head -c 99999 /dev/zero >>pad; do sleep 0.2; done; touch /tmp/gave-up) &";

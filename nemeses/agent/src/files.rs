@@ -47,7 +47,7 @@ pub enum FileChange {
     Create,
     /// Removes the file, if it exists.
     Remove,
-    /// Syncs the file system that holds the file. For a member, the path is that in its container.
+    /// Syncs the file system that holds the file, if that exists. For a member, the path is that in its container.
     SyncFileSystem,
 }
 

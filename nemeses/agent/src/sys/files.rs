@@ -90,7 +90,11 @@ pub(crate) fn sync_tree(path: &Path) -> Result<()> {
 }
 
 pub(crate) fn sync_file_system(path: &Path) -> Result<()> {
-    let synced = File::open(path).and_then(|file| Ok(nix::unistd::syncfs(file)?));
+    let synced = match File::open(path) {
+        // A service that has not started yet has written nothing.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        opened => opened.and_then(|file| Ok(nix::unistd::syncfs(file)?)),
+    };
     synced.map_err(AgentError::at("sync", path))
 }
 

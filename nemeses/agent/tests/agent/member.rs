@@ -305,9 +305,13 @@ fn the_log_begins_with_the_run_and_outlasts_the_pod() {
 fn a_sync_finds_its_directory_in_the_container() {
     let mut host = Host::new();
     host.start_pod("a", IDLE);
-    host.member("a").sh("mkdir only-here");
-    let path = "/data/only-here".into();
-    host.member("a").ask(&ChangeFile { path, change: FileChange::SyncFileSystem });
+    host.member("a").sh("touch only-here");
+    let sync = |path: &str| ChangeFile { path: path.into(), change: FileChange::SyncFileSystem };
+    host.member("a").ask(&sync("/data/only-here"));
+    host.member("a").ask(&sync("/data/nowhere"));
+    // On the host this path is merely missing.
+    let refusal = host.member("a").failure(&sync("/data/only-here/below"));
+    assert!(refusal.contains("Not a directory"), "{refusal}");
 }
 
 #[test]

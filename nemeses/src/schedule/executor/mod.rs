@@ -189,13 +189,18 @@ impl<'a> Course<'a> {
                 .await;
         }
         self.checker.sample_first_states().await;
-        if !self.executor.scenario.experiments.is_empty() {
-            self.sequencer.begin().await;
-        }
     }
 
     async fn play_all(&mut self) -> Result<()> {
         let Executor { scenario, run, is_drawn, .. } = self.executor;
+        if scenario.experiments.is_empty() {
+            return Ok(());
+        }
+        // Without the sync, a power loss could undo the setup, and the store would be blamed for that.
+        if let Err(error) = self.sequencer.begin().await {
+            self.unfinished.push(format!("the scenario did not begin: {error}"));
+            return Ok(());
+        }
         for (index, experiment) in scenario.experiments.iter().enumerate() {
             if index == self.owed {
                 self.prolongation = None;

@@ -11,7 +11,8 @@ use deposed_core::scenario::{
     StepRecord, StepResult,
 };
 use deposed_core::{
-    ClusterView, EventSender, LoadControl, StateDetail, Stop, TargetBias, sample_states,
+    ClusterView, EventSender, LoadControl, RemoteError, StateDetail, Stop, TargetBias,
+    sample_states,
 };
 use deposed_history::OpType;
 use futures_util::future::{join_all, select_all};
@@ -115,15 +116,16 @@ impl<'a> Sequencer<'a> {
         }
     }
 
-    /// Prepares the first experiment.
-    pub(super) async fn begin(&mut self) {
+    /// Prepares the first experiment. Fails if the data could not be synced as the scenario demands.
+    pub(super) async fn begin(&mut self) -> Result<(), RemoteError> {
         if let Some(Step::Workloads(names)) = self.scenario.steps().next() {
             self.load.focus_on(names);
         }
         self.incumbent = self.assignment.await_leaders(&[]).await.into_iter().next();
         if self.scenario.sync_first {
-            self.sync_data().await;
+            self.sync_data().await?;
         }
+        Ok(())
     }
 
     /// Turns to an experiment. `turns_so_far` counts it, if the run is prolonged for it.
@@ -256,17 +258,15 @@ impl<'a> Sequencer<'a> {
         snapshot
     }
 
-    async fn sync_data(&self) {
+    async fn sync_data(&self) -> Result<(), RemoteError> {
         for remote in self.assignment.free_remotes(&[]) {
             let services = self.run.cx.system.services(remote.node());
             for data in services.into_iter().filter_map(|service| service.data) {
-                let sync =
-                    ChangeFile { path: data.clone().into(), change: FileChange::SyncFileSystem };
-                if let Err(error) = remote.ask(sync).await {
-                    tracing::warn!(%error, data, "cannot sync");
-                }
+                let sync = ChangeFile { path: data.into(), change: FileChange::SyncFileSystem };
+                remote.ask(sync).await?;
             }
         }
+        Ok(())
     }
 
     async fn take(&mut self, position: usize) -> Result<(), Interruption> {
