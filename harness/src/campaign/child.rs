@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use super::strategy::OVERHEAD_MAX;
 use super::task::Input;
 use super::trial::Exit;
 use crate::cluster::claim::CLAIM_VARIABLE;
@@ -23,9 +24,6 @@ use crate::run_dir::read_json;
 pub(crate) const COMMAND: &str = "campaign-task";
 /// The time that a child gets to react to a signal before the next, stronger one is sent.
 pub(super) const GRACE: Duration = Duration::from_secs(60);
-/// The same for a child that is stopped although it does not hang. Its last checkpoint and final reads may take
-/// minutes, and the next signal would lose the store's logs and the verdict.
-const GRACE_TO_FINISH: Duration = Duration::from_mins(5);
 /// The exit code of a Rust program that has panicked.
 const PANICKED: i32 = 101;
 
@@ -103,7 +101,9 @@ pub(super) fn run(
                 _ => Signal::SIGKILL,
             };
             kill(Pid::from_raw(child.id() as i32), signal)?;
-            let grace = if is_interrupted && signals == 0 { GRACE_TO_FINISH } else { GRACE };
+            // A child that does not hang gets as long for its final reads as one that is never stopped. The next
+            // signal would lose the store's logs and the verdict.
+            let grace = if is_interrupted && signals == 0 { OVERHEAD_MAX } else { GRACE };
             (deadline, signals) = (Instant::now() + grace.min(timeout), signals + 1);
         }
         std::thread::sleep(Duration::from_millis(100));
