@@ -34,8 +34,8 @@ impl Network {
         inside.retain(|process| namespace(process.pid, "net") == Some(inode));
         let oldest = inside.into_iter().min_by_key(|process| (process.start_ticks, process.pid))?;
         let mut mounts = mounts_of(std::process::id());
-        mounts.retain(|mount| mount.source == format!("net:[{inode}]"));
-        let mounts = mounts.into_iter().map(|mount| mount.target.into()).collect();
+        mounts.retain(|mount| mount.root == format!("net:[{inode}]"));
+        let mounts = mounts.into_iter().map(|mount| mount.point).collect();
         main.is_alive().then(|| Self { inode, processes: vec![main, oldest], mounts })
     }
 

@@ -6,12 +6,12 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use super::ContainerId;
 use crate::Process;
-use crate::sys::procfs::{self, Stat, namespace, read, status_field};
+use crate::sys::procfs::{self, Mount, Stat, namespace, read, status_field};
 use crate::sys::{files, process_tree};
 
 /// The time for which a search passes over the processes that it has found to be strangers.
@@ -74,8 +74,8 @@ impl<'a> Search<'a> {
             // Containers that share a network also share those files, but each has its own shim or conmon.
             ContainerId::Engine { id, .. } => {
                 let is_named = |mount: &Mount| {
-                    ["/etc/hostname", "/run/.containerenv"].contains(&&*mount.target)
-                        && mount.source.contains(&format!("/{id}/"))
+                    ["/etc/hostname", "/run/.containerenv"].map(Path::new).contains(&&*mount.point)
+                        && mount.root.contains(&format!("/{id}/"))
                 };
                 !id.is_empty()
                     && arguments_of(stat.parent).contains(id)
@@ -89,11 +89,12 @@ impl<'a> Search<'a> {
 /// matters, since a stranger who mounts the host's root may see both somewhere below it.
 fn is_in_pod(mounts: &[Mount], uid: &str, container: &str) -> bool {
     let has_hosts = mounts.iter().any(|mount| {
-        mount.target == "/etc/hosts" && mount.source.ends_with(&format!("/{uid}/etc-hosts"))
+        mount.point == Path::new("/etc/hosts") && mount.root.ends_with(&format!("/{uid}/etc-hosts"))
     });
     let messages = format!("/{uid}/containers/{container}/");
     mounts.iter().any(|mount| {
-        mount.source.contains(&messages) && (has_hosts || mount.target == "/dev/termination-log")
+        mount.root.contains(&messages)
+            && (has_hosts || mount.point == Path::new("/dev/termination-log"))
     })
 }
 
@@ -160,17 +161,7 @@ fn arguments_of(pid: u32) -> Vec<String> {
     read(pid, "cmdline").split_terminator('\0').map(Into::into).collect()
 }
 
-/// A line of `/proc/PID/mountinfo`.
-pub(super) struct Mount {
-    /// The mounted path, within its file system.
-    pub(super) source: String,
-    pub(super) target: String,
-}
-
+/// Returns none for a process that has gone.
 pub(super) fn mounts_of(pid: u32) -> Vec<Mount> {
-    let parse = |line: &str| {
-        let mut fields = line.split(' ').skip(3);
-        Some(Mount { source: fields.next()?.into(), target: fields.next()?.into() })
-    };
-    read(pid, "mountinfo").lines().filter_map(parse).collect()
+    procfs::mounts(pid).unwrap_or_default()
 }
