@@ -65,6 +65,13 @@ fn resource(history: &History, call: &Call) -> Option<Value> {
     split(history, call.invocation()).0.map(|key| key.to_value())
 }
 
+/// Returns whether the holder of a lock wrote under its own token. That goes straight to the resource, so it
+/// says nothing about the node of its client.
+pub(crate) fn is_write_of_holder(history: &History, call: &Call) -> bool {
+    Function::of(history, call) == Some(Function::FencedWrite)
+        && argument(history, call).is_some_and(|write| write.token.is_some())
+}
+
 fn argument<'h>(history: &'h History, call: &Call) -> Option<FencedWrite<'h>> {
     FencedWrite::parse(split(history, call.invocation()).1)
 }

@@ -7,6 +7,7 @@ use deposed_core::FaultFamily;
 use deposed_history::{Call, Effect, History, Injection, Server, Value};
 
 use crate::service::{is_progress, is_write, may_be_local};
+use crate::stale_writes::is_write_of_holder;
 use crate::{Assessment, acts_as};
 
 /// The injections of one fault that were skipped or whose effect was not confirmed.
@@ -73,7 +74,8 @@ impl Assessment<'_> {
                 let Some(node) = history.op(call.invocation()).node() else { continue };
                 let is_committed = is_write(history, call)
                     && is_progress(history, call)
-                    && !may_be_local(history, call);
+                    && !may_be_local(history, call)
+                    && !is_write_of_holder(history, call);
                 let went_through_node =
                     !clients_move || is_served_by_own_node(history, call) == Some(true);
                 // A lost write is explained: its node did acknowledge it alone.

@@ -14,6 +14,7 @@ use deposed_history::{Call, Server};
 use super::accesses::Access;
 use super::window::{Challenged, FaultWindow, State, require};
 use crate::Assessment;
+use crate::stale_writes::is_write_of_holder;
 
 /// The instruments that are known not to work.
 pub(super) struct FailedInstruments(BTreeSet<Instrument>);
@@ -107,6 +108,7 @@ fn client_hides_server(
             let server = named_server(&access.call).or((!has_service).then_some(access.node));
             access.succeeded()
                 && !may_be_buffered
+                && !is_write_of_holder(history, &access.call)
                 && access.time.to < pause.during.to
                 && server.is_some_and(|server| paused.contains(&server))
         })

@@ -212,6 +212,7 @@ fn operation(f: &str, node: &str, detail: Option<&str>, outcome: &str) -> [Op; 2
             let events = Vec::from_iter((after + 1..=last).map(|revision| [revision, revision]));
             json!(["k", { "after": after, "events": events }])
         }
+        None if f == "fenced-write" => json!(["k", { "token": 1, "id": "g1", "value": 1 }]),
         None => json!([detail.unwrap_or("k"), { "token": 1, "lease_ms": 2000 }]),
     };
     let (kind, error) = match outcome {
@@ -635,6 +636,9 @@ fn a_client_that_names_a_paused_server_is_not_trusted() {
             // A Service leads even the client of a paused node to another.
             (&format!("service: {challenge} wait:9 pause:3 read:3 heal:"), "partition"),
             (&format!("{challenge} wait:9 pause:3 read:3 heal:"), "name its server"),
+            // The holder of a lock needs no node to reach the resource.
+            (&format!("{challenge} wait:9 pause:3 fenced-write:3 heal:"), "partition"),
+            (&format!("{challenge} wait:9 partition:3 fenced-write:3 heal:"), "partition"),
         ],
     );
 }
