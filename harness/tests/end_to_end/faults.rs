@@ -204,7 +204,7 @@ fn a_scenario_does_not_begin_if_its_data_cannot_be_synced() {
     crate::toy::write_store(&sandbox, link_to_itself, "");
     sandbox.write("sync.toml", "sync_first = true\nsteps = [{ inject = 'pause' }]");
     sandbox.run("run toy --scenario sync.toml").exits(2).prints(&["the scenario did not begin"]);
-    assert_eq!(sandbox.json("results.json")["experiments"], serde_json::json!([]));
+    assert!(sandbox.json("results.json")["experiments"].is_null());
 }
 
 #[test]

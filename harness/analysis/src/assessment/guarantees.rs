@@ -243,7 +243,7 @@ mod tests {
             let found = vec![crate::Crash { kind, time_ns, ..crate::Crash::on("n2") }];
             let crashes = &crate::Crashes { found, ..Default::default() };
             let history = &history(&format!("{survived} {fault}:n2 heal:n2 {end}"));
-            let analysis = crashes.check(history, &Budget::default());
+            let analysis = crashes.check(history, &Budget::unlimited());
             let checks = &[Check { analysis, elapsed_ms: 0 }];
             let plan = &plan(&[], &["damage=false"]);
             let record = &RunRecord::default();

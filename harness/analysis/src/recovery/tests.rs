@@ -120,6 +120,27 @@ fn a_store_that_ends_out_of_service_is_not_valid_whatever_excuses_that() {
     assert_eq!(gaps(&record(0.5), &history), [(Some(Guarantee::Recovery), GapCause::Store)]);
 }
 
+#[test]
+fn a_node_that_was_down_leaves_recovery_open_unless_its_death_was_judged_and_it_came_back() {
+    let down = || attempt(None, &[Shortfall::new(Duty::Run { node: "n2".into() }, "no process")]);
+    let back = || vec![down(), attempt(Some(Repair::Restart), &[])];
+    let crash = Crashes { found: vec![Crash::on("n2")], ..Crashes::default() };
+    let death = crate::Gap::new("n2 was killed").of(Guarantee::NoCrash).at(SECOND);
+    let doubt = Crashes { gaps: vec![death], ..Crashes::default() };
+    for (crashes, attempts, is_open) in
+        [(&crash, back(), false), (&crash, vec![down()], true), (&doubt, back(), true)]
+    {
+        let events = attempts.into_iter().map(|attempt| ExperimentEvent::CheckedLast { attempt });
+        let history = &ending_with(HEALED, events);
+        let analysis = deposed_checkers::Checker::check(&crashes, history, &Budget::unlimited());
+        let checks = &[Check { analysis, elapsed_ms: 0 }];
+        let run = Run { plan: &three_nodes(), record: &record(0.5), history, crashes, checks };
+        let doubts = Assessment::new(run).unjudged();
+        let of_recovery = doubts.iter().any(|gap| gap.guarantee == Some(Guarantee::Recovery));
+        assert_eq!(of_recovery, is_open, "{doubts:?}");
+    }
+}
+
 /// A doubt without a time would concern every fault of the run.
 #[test]
 fn only_a_check_that_lacks_the_reads_of_a_store_that_stayed_down_is_dated_by_that() {

@@ -36,6 +36,17 @@ impl Assessment<'_> {
         })
     }
 
+    /// Returns whether a failure is put down to a death that is itself in doubt, and so settles nothing.
+    fn follows_unexplained_death(&self, failure: &Failure) -> bool {
+        let precedes_it = |death: &Gap| {
+            let rest = self.rest_of_experiment(death);
+            (rest.from..=rest.to).contains(&failure.ended_ns)
+        };
+        let gaps = self.run.crashes.gaps.iter();
+        let mut deaths = gaps.filter(|gap| gap.guarantee == Some(Guarantee::NoCrash));
+        failure.doubt == Some(Doubt::Died) && deaths.any(precedes_it)
+    }
+
     /// Returns whether a fault excuses a failed duty. After a loss that is waived, consumers wait at offsets that
     /// their partitions no longer reach.
     pub fn is_excused(&self, result: &RecoveryResult) -> bool {
@@ -62,10 +73,10 @@ impl Assessment<'_> {
 }
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
-    let problems = assessment
-        .recovery
-        .failures()
-        .filter(|(result, ..)| result.is_problem() && !assessment.is_excused(result));
+    let problems = assessment.recovery.failures().filter(|(result, _, failure)| {
+        let is_open = result.is_problem() || assessment.follows_unexplained_death(failure);
+        is_open && !assessment.is_excused(result)
+    });
     let mut gaps = Vec::from_iter(problems.map(|(result, duty, failure)| {
         unexplained(assessment.run.record, result, failure).failing(duty.clone())
     }));
@@ -113,11 +124,9 @@ fn unexplained(record: &RunRecord, result: &RecoveryResult, failure: &Failure) -
 
 /// Reports a store that was not in service at the end, although no finding says so.
 fn out_of_service(assessment: &Assessment<'_>) -> Option<Gap> {
-    let is_cause =
-        |guarantee: &Guarantee| matches!(guarantee, Guarantee::Recovery | Guarantee::NoCrash);
     let mut violations =
         assessment.findings.iter().filter(|finding| finding.status == Status::Violation);
-    if violations.any(|finding| finding.guarantees.iter().any(is_cause)) {
+    if violations.any(|finding| finding.kind.guarantees().contains(&Guarantee::Recovery)) {
         return None;
     }
     let last = assessment.last_attempt().filter(Attempt::needs_repair);
