@@ -221,6 +221,11 @@ anomaly_kinds! {
 }
 
 impl AnomalyKind {
+    /// Returns the most specific of the [guarantees](Self::guarantees) that the anomaly breaks.
+    pub fn main_guarantee(&self) -> Guarantee {
+        self.guarantees()[0]
+    }
+
     /// Returns whether the anomaly is the loss of acknowledged writes.
     pub const fn is_loss(&self) -> bool {
         matches!(self, Self::LostAckedWrite | Self::LostElement)
@@ -309,7 +314,7 @@ mod tests {
             ("my-own", Guarantee::Other),
         ] {
             let kind: AnomalyKind = from_value(json!(name)).unwrap();
-            assert_eq!((json!(kind), kind.guarantees()[0]), (json!(name), guarantee));
+            assert_eq!((json!(kind), kind.main_guarantee()), (json!(name), guarantee));
         }
     }
 }

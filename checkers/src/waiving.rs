@@ -30,7 +30,7 @@ impl Waived {
     /// else it breaks.
     fn reason_for(&self, kind: &AnomalyKind) -> Option<&'static str> {
         let is_made_up = kind.guarantees().contains(&Guarantee::Integrity);
-        let guarantee = if is_made_up { Guarantee::Integrity } else { kind.guarantees()[0] };
+        let guarantee = if is_made_up { Guarantee::Integrity } else { kind.main_guarantee() };
         self.reason_for_all_of(guarantee)
     }
 }
@@ -69,7 +69,7 @@ impl Analysis {
                 }
                 continue;
             }
-            if !waived.weakens(kind.guarantees()[0]) {
+            if !waived.weakens(kind.main_guarantee()) {
                 continue;
             }
             let count = earlier.count_of(&kind);

@@ -118,7 +118,7 @@ impl Checker for Fencing {
             let was_waived = permitted.waived.as_deref().is_some_and(|name| !self.checks(name));
             if permitted.waived.is_some()
                 && !was_waived
-                && let Some(reason) = waived.reason(kind.guarantees()[0])
+                && let Some(reason) = waived.reason(kind.main_guarantee())
             {
                 permitted.waived = Some(reason.into());
             }

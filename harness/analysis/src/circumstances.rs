@@ -53,7 +53,7 @@ impl Assessment<'_> {
         }
         let time = *finding.times.first()?;
         let is_duty = matches!(
-            finding.kind.guarantees()[0],
+            finding.kind.main_guarantee(),
             Guarantee::Recovery | Guarantee::Progress | Guarantee::Convergence
         );
         let is_in_read_back = ReadBackRecord::all(self.run.history).iter().any(|read_back| {

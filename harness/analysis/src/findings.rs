@@ -91,7 +91,7 @@ impl<'a> Finding<'a> {
 
     /// An outage by the orchestrator is no cause of a crash or a kill, but its result.
     fn may_follow_from(&self, fault: &Injection) -> bool {
-        !fault.is_by_orchestrator() || self.kind.guarantees()[0] != Guarantee::NoCrash
+        !fault.is_by_orchestrator() || self.kind.main_guarantee() != Guarantee::NoCrash
     }
 
     /// Returns the time by which it had been observed, in nanoseconds. No later fault caused it.

@@ -26,7 +26,7 @@ impl Impact {
         match kind {
             AnomalyKind::NoProgress => Self::Availability,
             AnomalyKind::DamageNotRepaired | AnomalyKind::StuckReplica => Self::Operations,
-            _ if Self::is_safety(kind.guarantees()[0]) => Self::Safety,
+            _ if Self::is_safety(kind.main_guarantee()) => Self::Safety,
             _ => Self::Operations,
         }
     }

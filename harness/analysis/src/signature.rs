@@ -62,7 +62,7 @@ impl Signature {
 
     /// Returns the guarantee that the anomaly breaks in the first place.
     pub fn guarantee(&self) -> Guarantee {
-        AnomalyKind::from(&*self.anomaly).guarantees()[0]
+        AnomalyKind::from(&*self.anomaly).main_guarantee()
     }
 
     /// Returns whether two are the same crash, or else break the same guarantee. Each workload has its own

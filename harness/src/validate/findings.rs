@@ -14,7 +14,8 @@
 use std::collections::BTreeSet;
 
 use deposed_analysis::validation::{Column, FaultsNeeded, Injected};
-use deposed_analysis::{FindingRecord, Impact, Recurrence, Signature};
+use deposed_analysis::{FindingRecord, GuaranteeStatus, Impact, Recurrence, Signature};
+use deposed_checkers::{AnomalyKind, Guarantee};
 use deposed_core::FaultFamily;
 
 use super::store::Store;
@@ -292,6 +293,22 @@ impl<'a> FindingGroup<'a> {
             }
         }
         by_trial
+    }
+
+    /// The guarantees that one of its violations would have broken too, if no probe had come before it.
+    pub(super) fn ended_by_probes(&self) -> BTreeSet<Guarantee> {
+        let mut ended = BTreeSet::new();
+        for &(record, violation) in &self.occurrences {
+            let kind = AnomalyKind::from(&*violation.signature.anomaly);
+            for result in record.checked_run().iter().flat_map(|run| &run.guarantees) {
+                if let GuaranteeStatus::Waived { anomalies, from_ms: Some(_), .. } = &result.status
+                    && anomalies.contains(&kind)
+                {
+                    ended.insert(result.guarantee);
+                }
+            }
+        }
+        ended
     }
 
     /// Whether a fault that it needs first struck at a crash point. The store has then not survived its crash points,

@@ -52,8 +52,10 @@ impl Scoring<'_> {
         let trials = Vec::from_iter(trials);
         let mut judgement = Judgement::new(&self.scope(), &trials, interrupted);
         for ((group, finding), id) in groups.iter().zip(&findings).zip(&ids) {
+            let ended = group.ended_by_probes();
             for (trial, columns) in group.possible_columns(finding.reduced) {
-                judgement.guarantees.suspect(id, &columns, trial, self.store.uses_power_switch);
+                let uses_power_switch = self.store.uses_power_switch;
+                judgement.guarantees.suspect(id, &ended, &columns, trial, uses_power_switch);
             }
         }
         let mut hosts = Vec::new();

@@ -240,7 +240,7 @@ fn violate(outcome: &mut Outcome, anomaly: &str, is_cause: impl Fn(&Injected) ->
     outcome.run.findings =
         vec![FindingRecord { first_ms: Some(time_ms), observed_ms: Some(time_ms), ..found }];
     let status = GuaranteeStatus::Violated { anomalies: vec![anomaly.into()] };
-    let guarantee = deposed_checkers::AnomalyKind::from(anomaly).guarantees()[0];
+    let guarantee = deposed_checkers::AnomalyKind::from(anomaly).main_guarantee();
     outcome.run.guarantees = vec![GuaranteeResult { guarantee, status }];
     outcome.end = End::Checked { verdict: Verdict::Invalid };
 }
@@ -1427,6 +1427,30 @@ fn a_fault_at_a_crash_point_puts_its_family_in_doubt_until_the_finding_is_reduce
     assert_eq!(under_power_loss(&records), "held");
     records.push(stale_read_after(records.len() + 1, &[&[(Crash, false), (PowerLoss, true)]]));
     assert_eq!(under_power_loss(&records), "in doubt");
+}
+
+#[test]
+fn a_failed_restart_in_a_probe_puts_recovery_in_doubt_under_the_faults_before_it() {
+    use FaultFamily::{Crash, Damage, Pause};
+    let recovery = |from_ms| {
+        let mut records = healthy(0).to_vec();
+        let mut probe = stale_read_after(records.len() + 1, &[&[(Damage, false), (Crash, false)]]);
+        let outcome = probe.outcome.as_mut().unwrap();
+        violate(outcome, "cannot-restart", |injection| injection.family == Crash);
+        let status = GuaranteeStatus::Waived {
+            anomalies: vec!["cannot-restart".into()],
+            from_ms,
+            is_undecided: false,
+            challenges: Default::default(),
+        };
+        outcome.run.guarantees.push(GuaranteeResult { guarantee: Guarantee::Recovery, status });
+        records.push(probe);
+        let table = scorecard(&records).judgement.guarantees;
+        [Crash, Pause].map(|own| table.entry(Guarantee::Recovery, own.title()).unwrap().label())
+    };
+    assert_eq!(recovery(Some(0)), ["in doubt", "held"]);
+    // A trial whose settings never promised recovery says nothing about those that do.
+    assert_eq!(recovery(None), ["held"; 2]);
 }
 
 #[test]

@@ -15,7 +15,7 @@ impl Impact {
         recovery: &Recovery,
         outages: &[Interval],
     ) -> Self {
-        match kind.guarantees()[0] {
+        match kind.main_guarantee() {
             Guarantee::NoCrash if led_to_outage(kind, run, outages) => Self::Availability,
             Guarantee::NoCrash | Guarantee::Recovery if recovery.stayed_down() => {
                 Self::Availability

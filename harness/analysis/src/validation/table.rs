@@ -181,17 +181,22 @@ impl GuaranteeTable {
     /// Puts the guarantees that a finding breaks, or may also break, in doubt, under the faults that it is known to
     /// follow and in the `columns` of those that may be enough for it.
     ///
+    /// The same goes for the guarantees that it would have broken, had a probe not `ended` them. A node that cannot
+    /// restart after a damaged file and a kill may fail to after the kill alone, under which recovery is promised.
+    ///
     /// A store that `uses_power_switch` passes challenges by powering its old leader off. If it ever has two leaders,
     /// that defence has failed, even if the workload of that trial had no token to misuse and no read.
     pub fn suspect(
         &mut self,
         finding: &str,
+        ended: &BTreeSet<Guarantee>,
         columns: &BTreeSet<Column>,
         trial: usize,
         uses_power_switch: bool,
     ) {
         let casts_doubt = |broken, other| {
             broken == other
+                || ended.contains(&other)
                 || may_also_break(broken, other).is_some()
                 || uses_power_switch
                     && broken == Guarantee::OneLeader

@@ -384,7 +384,7 @@ fn nothing_has_held_under_a_fault_that_an_unreduced_finding_may_need() {
         table.record(guarantee, column, EntryResult::Held { trials: 1, challenges: [].into() });
     }
     table.record(Fencing, Column::Mixes, EntryResult::Violated { findings: ["a1".into()].into() });
-    table.suspect("a1", &[pauses].into(), 7, false);
+    table.suspect("a1", &[].into(), &[pauses].into(), 7, false);
     let label = |guarantee, column: Column| table.entry(guarantee, column.title()).unwrap().label();
     assert_eq!(label(Fencing, pauses), "in doubt");
     assert_eq!([label(Fencing, crashes), label(Durability, pauses)], ["held"; 2]);
@@ -400,7 +400,7 @@ fn writes_are_not_known_to_survive_the_faults_that_make_replicas_disagree() {
         table.record(Durability, column, EntryResult::Held { trials: 1, challenges: [].into() });
     }
     table.record(Convergence, damage, EntryResult::Violated { findings: ["a1".into()].into() });
-    table.suspect("a1", &[crashes].into(), 7, false);
+    table.suspect("a1", &[].into(), &[crashes].into(), 7, false);
     let labels = columns.map(|column| table.entry(Durability, column.title()).unwrap().label());
     assert_eq!(labels, ["held", "in doubt", "in doubt"]);
 }
@@ -413,7 +413,7 @@ fn two_leaders_put_in_doubt_what_rests_on_a_power_switch() {
         let mut table = super::GuaranteeTable::new([pauses]);
         table.record(Fencing, pauses, EntryResult::Held { trials: 1, challenges: [].into() });
         table.record(OneLeader, pauses, EntryResult::Violated { findings: ["a1".into()].into() });
-        table.suspect("a1", &[].into(), 7, uses_power_switch);
+        table.suspect("a1", &[].into(), &[].into(), 7, uses_power_switch);
         table.entry(Fencing, pauses.title()).unwrap().label()
     };
     assert_eq!([false, true].map(fencing), ["held", "in doubt"]);

@@ -148,7 +148,7 @@ impl WithWaivers<'_> {
         let is_kept = |kind: &AnomalyKind| {
             let is_known =
                 parts.iter().flat_map(|part| &part.anomalies).any(|known| known.kind == *kind);
-            let needs_final_reads = NEED_FINAL_READS.contains(&kind.guarantees()[0])
+            let needs_final_reads = NEED_FINAL_READS.contains(&kind.main_guarantee())
                 || *kind == AnomalyKind::RolledBackRead;
             kind.is_loss() || is_complete && needs_final_reads && !is_known
         };
