@@ -295,15 +295,19 @@ impl<'a> FindingGroup<'a> {
         by_trial
     }
 
-    /// The guarantees that one of its violations would have broken too, if no probe had come before it.
+    /// The guarantees that one of its violations may have broken too, if no probe had come before it.
     pub(super) fn ended_by_probes(&self) -> BTreeSet<Guarantee> {
         let mut ended = BTreeSet::new();
         for &(record, violation) in &self.occurrences {
             let kind = AnomalyKind::from(&*violation.signature.anomaly);
             for result in record.checked_run().iter().flat_map(|run| &run.guarantees) {
-                if let GuaranteeStatus::Waived { anomalies, from_ms: Some(_), .. } = &result.status
-                    && anomalies.contains(&kind)
-                {
+                let may_have_ended = match &result.status {
+                    GuaranteeStatus::Waived { from_ms, .. } => from_ms.is_some(),
+                    // An earlier violation hides whether a probe came after it.
+                    GuaranteeStatus::Violated { anomalies } => !anomalies.contains(&kind),
+                    _ => false,
+                };
+                if may_have_ended && kind.guarantees().contains(&result.guarantee) {
                     ended.insert(result.guarantee);
                 }
             }

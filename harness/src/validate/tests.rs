@@ -1432,25 +1432,27 @@ fn a_fault_at_a_crash_point_puts_its_family_in_doubt_until_the_finding_is_reduce
 #[test]
 fn a_failed_restart_in_a_probe_puts_recovery_in_doubt_under_the_faults_before_it() {
     use FaultFamily::{Crash, Damage, Pause};
-    let recovery = |from_ms| {
+    let recovery = |status| {
         let mut records = healthy(0).to_vec();
         let mut probe = stale_read_after(records.len() + 1, &[&[(Damage, false), (Crash, false)]]);
         let outcome = probe.outcome.as_mut().unwrap();
         violate(outcome, "cannot-restart", |injection| injection.family == Crash);
-        let status = GuaranteeStatus::Waived {
-            anomalies: vec!["cannot-restart".into()],
-            from_ms,
-            is_undecided: false,
-            challenges: Default::default(),
-        };
         outcome.run.guarantees.push(GuaranteeResult { guarantee: Guarantee::Recovery, status });
         records.push(probe);
         let table = scorecard(&records).judgement.guarantees;
         [Crash, Pause].map(|own| table.entry(Guarantee::Recovery, own.title()).unwrap().label())
     };
-    assert_eq!(recovery(Some(0)), ["in doubt", "held"]);
+    let waived = |from_ms| GuaranteeStatus::Waived {
+        anomalies: vec!["cannot-restart".into()],
+        from_ms,
+        is_undecided: false,
+        challenges: Default::default(),
+    };
+    assert_eq!(recovery(waived(Some(0))), ["in doubt", "held"]);
+    let violated_earlier = GuaranteeStatus::Violated { anomalies: vec!["no-recovery".into()] };
+    assert_eq!(recovery(violated_earlier), ["in doubt", "held"]);
     // A trial whose settings never promised recovery says nothing about those that do.
-    assert_eq!(recovery(None), ["held"; 2]);
+    assert_eq!(recovery(waived(None)), ["held"; 2]);
 }
 
 #[test]
