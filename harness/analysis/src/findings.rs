@@ -8,7 +8,7 @@ use deposed_core::scenario::Repair;
 use deposed_core::{FaultFamily, Waivers};
 use deposed_history::{History, Injection, Position};
 
-use crate::excuses::{Excuses, Symptom, last_attempt_ns};
+use crate::excuses::{Excuses, Symptom, attempts, last_attempt_ns};
 use crate::faults::acts_as;
 use crate::interval::{Interval, SECOND};
 use crate::run::Run;
@@ -43,6 +43,8 @@ pub struct Finding<'a> {
     pub spans: Vec<Interval>,
     /// For a difference between replicas, the last time before it at which all their data is known to have agreed.
     last_agreement: Option<u64>,
+    /// For a loss, the times at which the run's attempts at a checkpoint ended.
+    checkpoint_ends: Vec<u64>,
 }
 
 /// The effect of a finding on the verdict.
@@ -161,16 +163,29 @@ impl<'a> Finding<'a> {
     /// Returns the faults in the windows of a loss. A key that is rarely read has a wide window, which says nothing
     /// more if it contains all faults of a narrow one.
     pub fn faults_at_loss<'e>(&self, faults: &'e [Injection]) -> Vec<&'e Injection> {
+        let effects =
+            Vec::from_iter(faults.iter().map(|fault| self.until_checkpoint(fault, faults)));
         let during = |window: Interval| {
-            BTreeSet::from_iter(
-                (0..faults.len()).filter(|&i| window.overlaps(Interval::of_fault(&faults[i]))),
-            )
+            BTreeSet::from_iter((0..faults.len()).filter(|&i| window.overlaps(effects[i])))
         };
         let all =
             BTreeSet::from_iter(self.loss_windows().map(during).filter(|own| !own.is_empty()));
         let narrowest =
             all.iter().filter(|&own| all.iter().all(|other| other == own || !other.is_subset(own)));
         BTreeSet::from_iter(narrowest.flatten()).into_iter().map(|&i| &faults[i]).collect()
+    }
+
+    /// Returns the time of a fault, and of the checkpoint after it unless another fault comes first.
+    ///
+    /// A store may discard writes while it gets over a fault. Say that an old leader wakes at 10 s, takes over again,
+    /// and rewinds its peers before the checkpoint passes at 100 s. A node is killed at 101 s. If the writes were last
+    /// read at 15 s and are missed at 105 s, the kill is not the only suspect.
+    fn until_checkpoint(&self, fault: &Injection, faults: &[Injection]) -> Interval {
+        let active = Interval::of_fault(fault);
+        let begins = faults.iter().map(|other| other.begin.time);
+        let next = begins.filter(|&begin| begin > active.to).min().unwrap_or(u64::MAX);
+        let ends = self.checkpoint_ends.iter().filter(|end| (active.to..=next).contains(end));
+        Interval { to: ends.min().copied().unwrap_or(active.to), ..active }
     }
 
     fn nearest_faults<'e>(&self, faults: &'e [Injection]) -> Vec<&'e Injection> {
@@ -264,6 +279,9 @@ impl<'a> Finding<'a> {
             self.spans.extend(time.map(|time| Interval { from: time, to: time }));
         }
         self.times.sort_unstable();
+        if self.is_loss() {
+            self.checkpoint_ends = attempts(history).map(|attempt| attempt.ended_ns).collect();
+        }
         self.last_agreement = match self.kind {
             // The reads of a checkpoint compare only a few keys.
             AnomalyKind::ReplicaDivergence => Some(0),
@@ -330,6 +348,7 @@ fn by_kind<'a>(analysis: &'a Analysis) -> Vec<Finding<'a>> {
         times: Vec::new(),
         spans: Vec::new(),
         last_agreement: None,
+        checkpoint_ends: Vec::new(),
     };
     let total = |kind: &AnomalyKind| analysis.figures.violations.get(kind).map(|all| all.count);
     let mut findings = Vec::new();
@@ -385,6 +404,25 @@ mod tests {
     use super::*;
     use crate::script::history;
 
+    /// Returns the loss of a write that ended at 3 s, and that a read missed at 15 s.
+    fn loss(analysis: &Analysis) -> Finding<'_> {
+        Finding {
+            kind: &AnomalyKind::LostElement,
+            guarantees: vec![Guarantee::Durability],
+            workload: None,
+            damage: None,
+            analysis,
+            status: Status::Violation,
+            count: 1,
+            is_lower_bound: false,
+            examples: Vec::new(),
+            times: vec![3 * SECOND],
+            spans: vec![Interval { from: 2 * SECOND, to: 15 * SECOND }],
+            last_agreement: None,
+            checkpoint_ends: Vec::new(),
+        }
+    }
+
     #[test]
     fn a_loss_is_related_to_a_power_loss_however_long_after_the_write_unless_reads_date_it() {
         // Each word takes two seconds, so the write ends at 3 s and the read at 15 s.
@@ -392,25 +430,24 @@ mod tests {
                       power-off:n2";
         let faults = injections(&history(script));
         let analysis = Analysis::valid("set", "");
-        let loss = Finding {
-            kind: &AnomalyKind::LostElement,
-            guarantees: vec![Guarantee::Durability],
-            workload: None,
-            damage: None,
-            analysis: &analysis,
-            status: Status::Violation,
-            count: 1,
-            is_lower_bound: false,
-            examples: Vec::new(),
-            times: vec![3 * SECOND],
-            last_agreement: None,
-            spans: vec![Interval { from: 2 * SECOND, to: 15 * SECOND }],
-        };
-        let nearby = loss.nearby_faults(&faults).into_iter().map(|fault| &fault.fault);
+        let nearby = loss(&analysis).nearby_faults(&faults).into_iter().map(|fault| &fault.fault);
         assert_eq!(Vec::from_iter(nearby), ["partition", "power-off"]);
 
         let mut dated = analysis.clone();
         dated.figures.loss_windows = [(6 * SECOND, 9 * SECOND), (0, 99 * SECOND)].into();
-        assert_eq!(Finding { analysis: &dated, ..loss }.nearby_faults(&faults), [&faults[1]]);
+        assert_eq!(loss(&dated).nearby_faults(&faults), [&faults[1]]);
+    }
+
+    #[test]
+    fn a_loss_is_related_to_a_healed_fault_until_the_checkpoint_after_it() {
+        // The partition is healed at 5 s, and the kill begins at 10 s.
+        let faults =
+            injections(&history("partition:n2 ok-write:n1 heal:n2 ok:n1 ok:n1 kill:n1 heal:n1"));
+        let mut analysis = Analysis::valid("set", "");
+        analysis.figures.loss_windows = [(8 * SECOND, 11 * SECOND)].into();
+        for (checkpoint, expected) in [(7, &faults[1..]), (9, &faults[..]), (20, &faults[1..])] {
+            let loss = Finding { checkpoint_ends: vec![checkpoint * SECOND], ..loss(&analysis) };
+            assert_eq!(loss.nearby_faults(&faults), Vec::from_iter(expected), "{checkpoint}");
+        }
     }
 }

@@ -5,7 +5,7 @@
 //! Appends and fenced writes whose results name the server are left to the fencing checker, which also
 //! considers their reads. A client in Rust may name it only beside the result.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_checkers::{
     Analysis, Anomaly, AnomalyKind, Budget, Checker, DualLeaderWindow, Guarantee, Occurrences,
@@ -47,13 +47,23 @@ impl Checker for OneLeader {
         let total: usize = objects.values().map(Vec::len).sum();
         let mut found: BTreeMap<AnomalyKind, Occurrences> = BTreeMap::new();
         let mut windows: BTreeMap<(&str, u64), DualLeaderWindow> = BTreeMap::new();
+        let mut shared_epochs = BTreeSet::new();
         for (key, writes) in &objects {
             for (newer, older) in conflicts(writes) {
+                // As in the fencing checker, an epoch with two leaders counts once, however many writes show it.
+                let is_shared = newer.epoch == older.epoch;
+                if is_shared && !shared_epochs.insert(older.epoch) {
+                    continue;
+                }
                 let anomaly = explain(key.as_deref(), newer, older);
                 assert!(is_witness(history, &anomaly.witness), "unconfirmed: {}", anomaly.summary);
                 let kind = found.entry(anomaly.kind.clone()).or_default();
                 kind.count += 1;
                 kind.examples.extend((kind.examples.len() < EXAMPLES_MAX).then_some(anomaly));
+                // They need not have led at the same time: a store may use an epoch again after it has lost it.
+                if is_shared {
+                    continue;
+                }
                 let from_ns = newer.write.time.to;
                 let to_ns = older.write.time.from;
                 let [old, new] = [older, newer].map(|w| (w.write.node.into(), w.epoch as i64));
@@ -186,6 +196,14 @@ mod tests {
         }
     }
 
+    #[test]
+    fn an_epoch_with_two_leaders_counts_once_and_is_not_a_period_in_which_both_led() {
+        let script = "w:a1 w:b1 w:b1 w:b1 w:a2 w:b2 w:b2";
+        let found = OneLeader.check(&history(script), &Budget::unlimited());
+        assert_eq!(found.figures.violations[&AnomalyKind::DualLeader].count, 2);
+        assert_eq!(found.figures.dual_leader_windows, []);
+    }
+
     /// Tries every interleaving of three writes, each by one of two nodes in one of two epochs.
     #[test]
     fn the_sweep_agrees_with_trying_all_pairs() {
@@ -208,9 +226,13 @@ mod tests {
             let ops: Vec<Op> = order.iter().enumerate().map(event).collect();
             let history = History::from_ops(Header { keyed: true, ..Header::default() }, &ops);
             let invokes = || history.calls().iter().map(|call| call.invocation());
-            let expected = invokes().filter(|&b| invokes().any(|a| is_witness(&history, &[a, b])));
-            let found = OneLeader.check(&history, &Budget::unlimited());
-            assert_eq!(found.anomaly_count, expected.count() as u64, "{order:?} {servers}");
+            let is_late = |&b: &Position| invokes().any(|a| is_witness(&history, &[a, b]));
+            let expected = invokes().filter(is_late).count();
+            let objects = comparable_writes(&history);
+            let found = objects.values().flat_map(|writes| conflicts(writes)).count();
+            assert_eq!(found, expected, "{order:?} {servers}");
+            let verdict = OneLeader.check(&history, &Budget::unlimited()).verdict;
+            assert_eq!(verdict == Verdict::Invalid, expected > 0, "{order:?} {servers}");
         }
     }
 }

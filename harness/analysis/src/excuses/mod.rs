@@ -14,7 +14,7 @@ use deposed_core::scenario::ExperimentRecord;
 use deposed_history::{Effect, History, Injection, injections, orchestrator};
 
 use crate::record::RunRecord;
-pub(crate) use operator::{last_attempt_ns, may_need_operator};
+pub(crate) use operator::{attempts, last_attempt_ns, may_need_operator};
 use rules::{ExcusedSpan, Rules};
 pub(crate) use rules::{failed_on, time};
 pub use symptom::Symptom;

@@ -25,14 +25,18 @@ pub(crate) fn may_need_operator(
     occasions.iter().any(|occasion| occasion.has_come(recent(), &replicas))
 }
 
+/// Returns the attempts at all checkpoints of a run.
+pub(crate) fn attempts(history: &History) -> impl Iterator<Item = Attempt> {
+    let checkpoints = ExperimentRecord::all(history).into_iter().flat_map(|own| own.checkpoints);
+    checkpoints.flat_map(|checkpoint| checkpoint.attempts)
+}
+
 /// Returns the end of the last attempt at a checkpoint before a time that `counts`, or else 0.
 pub(crate) fn last_attempt_ns(
     history: &History,
     before_ns: u64,
     counts: fn(&Attempt) -> bool,
 ) -> u64 {
-    let checkpoints = ExperimentRecord::all(history).into_iter().flat_map(|own| own.checkpoints);
-    let attempts = checkpoints.flat_map(|checkpoint| checkpoint.attempts);
-    let ends = attempts.filter(counts).map(|attempt| attempt.ended_ns);
+    let ends = attempts(history).filter(counts).map(|attempt| attempt.ended_ns);
     ends.filter(|&ended_ns| ended_ns < before_ns).max().unwrap_or(0)
 }
