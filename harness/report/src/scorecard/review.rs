@@ -102,14 +102,19 @@ impl Scorecard {
                 survived.push(format!("{family} ({})", count(challenges)));
             }
         }
-        let start = if violations().any(|finding| finding.families.is_empty()) {
-            "Apart from what breaks without any fault, no"
-        } else if self.waived_and_broken().next().is_some() {
-            "Apart from what is waived, no"
+        let mut exceptions = Vec::new();
+        if violations().any(|finding| finding.families.is_empty()) {
+            exceptions.push("what breaks without any fault");
+        }
+        if self.waived_and_broken().next().is_some() {
+            exceptions.push("what is waived");
         } else if !self.waived_anomalies.is_empty() {
-            "Apart from what is not judged, no"
+            exceptions.push("what is not judged");
+        }
+        let start = if exceptions.is_empty() {
+            "No".into()
         } else {
-            "No"
+            format!("Apart from {}, no", list(exceptions))
         };
         (!survived.is_empty()).then(|| {
             format!(

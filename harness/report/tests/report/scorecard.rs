@@ -154,6 +154,19 @@ fn a_store_has_not_survived_faults_that_a_finding_may_need() {
 }
 
 #[test]
+fn what_a_store_has_survived_names_every_exception() {
+    let faultless = ScorecardFinding { families: Vec::new(), ..loss() };
+    let entries = [
+        (Fencing, Column::NoFaults, violated(&faultless)),
+        (Durability, Column::Mixes, EntryResult::Waived { anomalies: 7 }),
+        (MutualExclusion, POWER_LOSS, held(4)),
+    ];
+    let page = file(&card(&entries, &[faultless]).files(), "scorecard.md");
+    let start = "Apart from what breaks without any fault and what is waived, no wrong answer";
+    assert!(page.contains(start), "{page}");
+}
+
+#[test]
 fn the_table_tells_apart_two_findings_that_share_an_id() {
     let findings = [loss(), loss()];
     let violated = |index: usize| EntryResult::Violated {
