@@ -479,10 +479,17 @@ async fn a_client_that_is_busy_when_its_turn_ends_is_closed_afterwards() {
     let (control, cut_short) = (LoadControl::default(), Arc::<AtomicBool>::default());
     control.focus_on(&["a".into()]);
     let turns = control.clone();
-    let first = once(op("ok")).inspect(move |_| turns.focus_on(&["b".into()]));
+    // The turn ends with the second invocation. During the first, `b` could win the race for the connection.
+    let mut invoked = 0;
+    let first = ops(&["ok", "ok"]).inspect(move |event| {
+        invoked += usize::from(event.kind == OpType::Invoke);
+        if invoked == 2 {
+            turns.focus_on(&["b".into()]);
+        }
+    });
     let both = side_by_side(vec![(1, first.boxed()), (1, until_served(&cut_short))]);
     let run = plain(RunSpec { control, cut_short, ..sharing_one_connection(both.boxed()) }).await;
-    assert_eq!(run.outcome.totals.ok, 2);
+    assert_eq!(run.outcome.totals.ok, 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
