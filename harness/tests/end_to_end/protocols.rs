@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::sandbox::Sandbox;
+use crate::sandbox::{Sandbox, until_writes};
 
 /// Tries the rest of a description. The server finds its key and certificate in `tls.pem`, and clients trust `cert.pem`.
 fn doctor(description: &str, expected_steps: &[&str]) {
@@ -172,6 +172,46 @@ exec mongod --replSet one --dbpath db --bind_ip_all --nounixsocket --keyFile key
         description,
         &["ok    range-txn", "ok    remove-txn", "ok    replica-txn", "ok    bank-transfer"],
     );
+}
+
+/// The client asks for five indexes. The server answers each request in time, but not all of them together.
+#[test]
+#[ignore = "it needs micromamba, and `.ci/soak` runs it"]
+fn a_new_client_of_mongodb_does_not_spend_its_first_operation_on_connecting() {
+    let description = r#"
+schema = 2
+name = "store"
+defaults.nodes = 1
+install.packages = ["python3-pymongo"]
+builds = { program = "mongod", conda = "mongodb", version = "8.0" }
+client.kind = "mongodb"
+[init]
+run = '''
+/usr/bin/python3 - <<'END'
+import pymongo, time
+client = pymongo.MongoClient("127.0.0.1", directConnection=True)
+client.admin.command("replSetInitiate", {"_id": "one", "members": [{"_id": 0, "host": "{{ node.addr }}"}]})
+while not client.admin.command("isMaster")["ismaster"]:
+    time.sleep(0.1)
+for name in ["registers", "accounts", "lists0", "lists1", "lists2"]:
+    client.deposed[name].create_index("sk")
+slow = {"failCommands": ["listIndexes"], "blockConnection": True, "blockTimeMS": 2000}
+client.admin.command("configureFailPoint", "failCommand", mode="alwaysOn", data=slow)
+END
+'''
+[service]
+user = "nobody"
+ports.client = 27017
+ready.port = "client"
+start = '''
+mkdir -p db
+exec mongod --replSet one --dbpath db --bind_ip_all --nounixsocket --oplogSize 50 --setParameter enableTestCommands=1
+'''"#;
+    let sandbox = Sandbox::new();
+    sandbox.write("store.toml", description);
+    let run = "run store.toml --workload list-append --concurrency 2 --op-timeout 9s";
+    sandbox.run(&format!("{run} {}", until_writes(50))).exits(0);
+    assert!(!sandbox.history_text().contains("timed out"));
 }
 
 #[test]

@@ -16,7 +16,7 @@ try:
 except ImportError:
     exit_without_driver("python3-pymongo")
 
-session = Session(OPERATIONS, forks=True)
+session = Session(OPERATIONS + ["warm-up"], forks=True)
 HAS_RETRIES = flag("retries")
 # NotWritablePrimary, NotPrimaryNoSecondaryOk, NotPrimaryOrSecondary and DuplicateKey, which precede any change.
 CERTAIN_ERRORS = {"10107", "13435", "13436", "11000"} | certain_errors()
@@ -58,7 +58,7 @@ class Servers:
     """The driver's clients, and the one that operations go to."""
 
     def __init__(self):
-        self.clients, self.current, self.expires, self.has_collections = {}, None, 0, False
+        self.clients, self.current, self.expires, self.indexed = {}, None, 0, set()
         self.next_sweep, self.can_sweep = 0, True
         self.reader, self.reader_expires = None, 0
 
@@ -139,14 +139,39 @@ def list_collection(db, key):
     return db[f"lists{key % LIST_COLLECTIONS}"]
 
 
+def transaction_collections(db):
+    return [db.registers, db.accounts] + [list_collection(db, key) for key in range(LIST_COLLECTIONS)]
+
+
+def is_indexed(collection):
+    if collection.name not in servers.indexed and "sk_1" in collection.index_information():
+        servers.indexed.add(collection.name)
+    return collection.name in servers.indexed
+
+
 def create_collections(db):
     """Creates what transactions use, since they cannot at every read concern."""
-    if not servers.has_collections:
-        for collection in [db.registers, db.accounts] + [list_collection(db, key) for key in range(LIST_COLLECTIONS)]:
-            # Even a request for an index that exists waits for a majority.
-            if "sk_1" not in collection.index_information():
-                collection.create_index("sk")
-        servers.has_collections = True
+    for collection in transaction_collections(db):
+        # Even a request for an index that exists waits for a majority.
+        if not is_indexed(collection):
+            collection.create_index("sk")
+            servers.indexed.add(collection.name)
+
+
+def warm_up():
+    """Connects, and looks for the indexes.
+
+    That takes a dozen round trips. As a part of the first operation they can exceed its time on a busy machine. The
+    client is then replaced, the next one starts over, and these starts keep the machine busy. Here each step has the
+    time of an operation, so a server that hangs holds a client up no longer than usual.
+    """
+    with deadline(session, "warm-up"):
+        servers.own().admin.command("ping")
+    with deadline(session, "warm-up"):
+        db = database(servers.primary())
+    for collection in transaction_collections(db):
+        with deadline(session, "warm-up"):
+            is_indexed(collection)
 
 
 def abort_abandoned_transactions(admin):
@@ -382,6 +407,8 @@ def served(result, is_on_replica):
 def perform(session, name, value):
     operation = Operation()
     try:
+        if name == "warm-up":
+            return warm_up()
         with deadline(session, name):
             result = operation.perform(name, value)
     except (errors.PyMongoError, TimedOut) as error:

@@ -118,6 +118,9 @@ fn unexplained(record: &RunRecord, result: &RecoveryResult, failure: &Failure) -
         Some(Doubt::SlowReads) => {
             gap.advice("if a read only needs longer, have the client wait for its `patience_ms`")
         }
+        _ if lacked_processor(record, during) => gap.advice(
+            "the machine was busy; use fewer --jobs, and give a client that is slow to connect a `warm-up`",
+        ),
         _ => gap,
     }
 }
