@@ -209,7 +209,7 @@ impl Inspection {
     /// Returns a number that grows whenever less remains to do.
     fn progress(&self) -> usize {
         match self {
-            Self::Service { reads, writes, .. } => reads.count_done() + writes.count_met(),
+            Self::Service { reads, writes, .. } => reads.count_done() + writes.progress(),
             Self::Agreement(_) => 0,
             Self::ReadBack(read_back) => read_back.count_answers(),
         }

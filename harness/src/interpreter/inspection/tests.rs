@@ -238,6 +238,29 @@ fn a_group_that_gets_nothing_any_more_has_not_recovered() {
 }
 
 #[test]
+fn consumers_get_the_time_to_work_off_a_backlog_but_have_to_get_through_it() {
+    const PUBLISHED: i64 = 1000;
+    for (last, failures) in [(i64::MAX, 0), (PUBLISHED, 1)] {
+        let mut clients = Clients { functions: &["read", "write", "poll"], ..Clients::new() };
+        let write = Invocation::new("write", json!(["k", PUBLISHED]).into());
+        clients.inspector.workload_invokes(0, &write);
+        clients.perform(0, &write, healthy(1, &write));
+        let polled = Cell::new(0);
+        let one_record_a_poll = |node, request: &Invocation| {
+            if &*request.f != "poll" {
+                return healthy(node, request);
+            }
+            polled.set(last.min(polled.get() + 1));
+            Ok(json!([["poll", { "events-0": [[polled.get(), polled.get()]] }, []]]).into())
+        };
+        clients.meet_fault(one_record_a_poll);
+        let began_at = clients.now;
+        assert_eq!(clients.inspect(SERVICE, one_record_a_poll).shortfalls.len(), failures);
+        assert!(clients.now - began_at > 2 * nanos(RECOVERY));
+    }
+}
+
+#[test]
 fn a_node_whose_watchers_get_nothing_new_has_not_recovered() {
     let delivering = |values: [i64; 3]| {
         move |node: usize, request: &Invocation| match &*request.f {

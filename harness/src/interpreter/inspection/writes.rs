@@ -39,6 +39,10 @@ pub(super) struct WriteInspection {
     delivering: BTreeSet<WorkloadName>,
     /// The sources of each workload that have yet to deliver a value above this one.
     undelivered: BTreeMap<WorkloadName, BTreeMap<Value, i64>>,
+    /// The highest value that each source of each workload has delivered.
+    delivered: BTreeMap<WorkloadName, BTreeMap<Value, i64>>,
+    /// The number of deliveries that were not new, but brought a source closer to what is.
+    backlog_steps: usize,
     /// Whether each function that was invoked has failed every time, without having done so before the faults.
     newly_failing: BTreeMap<Duty, bool>,
     /// The start of the latest write that was acknowledged.
@@ -90,6 +94,8 @@ impl WriteInspection {
             writers: experience.writers.keys().cloned().collect(),
             through_all_nodes,
             undelivered: experience.old_deliveries(),
+            delivered: experience.consumers.clone(),
+            backlog_steps: 0,
             delivering: BTreeSet::new(),
             standbys: BTreeSet::new(),
             with_standbys,
@@ -122,6 +128,7 @@ impl WriteInspection {
             *self.newly_failing.entry(duty).or_insert(true) &= answer == Answer::Unserved;
         }
         let has_all_delivered = self.note_deliveries(call, answer);
+        let is_catching_up = self.note_backlog(call);
         let is_owed_by_node = self.through_all_nodes.contains(&call.seat.workload);
         for (duty, progress) in self
             .duties
@@ -136,7 +143,11 @@ impl WriteInspection {
             progress.was_asked = true;
             match answer {
                 _ if matches!(duty, Duty::Deliver { .. }) && !has_all_delivered => {
-                    progress.failures.add(call)
+                    if is_catching_up {
+                        progress.failures = Streak::default();
+                    } else {
+                        progress.failures.add(call);
+                    }
                 }
                 Answer::Unserved if duty.is_partial() && is_conflict(call.completion) => {}
                 Answer::Unserved => {
@@ -174,6 +185,25 @@ impl WriteInspection {
         }
         self.delivering.contains(workload)
             && undelivered.keys().all(|source| self.standbys.contains(source))
+    }
+
+    /// Returns whether a source that has yet to deliver something new has got further than ever.
+    ///
+    /// Producers at full speed can leave their consumers minutes behind. That backlog is finite, since what counts as
+    /// new was fixed when the inspection began.
+    fn note_backlog(&mut self, call: &Call<'_>) -> bool {
+        let workload = &call.seat.workload;
+        let delivered = self.delivered.entry(workload.clone()).or_default();
+        let mut has_advanced = false;
+        for (source, value) in call.deliveries() {
+            let is_owed =
+                self.undelivered.get(workload).is_some_and(|own| own.contains_key(&source));
+            let highest = delivered.entry(source).or_default();
+            has_advanced |= is_owed && value > *highest;
+            *highest = value.max(*highest);
+        }
+        self.backlog_steps += usize::from(has_advanced);
+        has_advanced
     }
 
     /// Returns whether nothing is left to wait for. The workload has been writing since `writes_from`, and
@@ -217,8 +247,9 @@ impl WriteInspection {
         all.filter(|duty| **duty != ANY_WRITE || !self.writers.is_empty())
     }
 
-    pub(super) fn count_met(&self) -> usize {
-        self.duties.values().filter(|progress| progress.is_met).count()
+    /// Returns a number that grows whenever less remains to do.
+    pub(super) fn progress(&self) -> usize {
+        self.backlog_steps + self.duties.values().filter(|progress| progress.is_met).count()
     }
 
     pub(super) const fn has_evidence(&self) -> bool {
