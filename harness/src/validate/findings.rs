@@ -338,16 +338,14 @@ impl<'a> FindingGroup<'a> {
 
     /// Its identity. Once it is reduced, that includes the faults that it needs, unless a crash message names the cause.
     pub(super) fn signature(&self) -> Signature {
-        let mut needs = None;
-        if self.reduced.is_some() && !self.has_crash_message() {
-            needs = Some(
-                BTreeSet::from_iter(self.causes.iter().copied().map(need_of))
-                    .into_iter()
-                    .map(|(_, name)| name.into())
-                    .collect(),
-            );
-        }
-        Signature { needs, ..self.main.signature.clone().without_crash_point() }
+        let Some(reduced) = self.reduced.filter(|_| !self.has_crash_message()) else {
+            return self.main.signature.clone().without_crash_point();
+        };
+        let needs = BTreeSet::from_iter(self.causes.iter().copied().map(need_of));
+        let needs = Some(needs.into_iter().map(|(_, name)| name.into()).collect());
+        // A replica that first only seemed to lag may turn out to hold other data.
+        let worse = self.violation_in(reduced).filter(|seen| seen.impact < self.main.impact);
+        Signature { needs, ..worse.unwrap_or(self.main).signature.clone().without_crash_point() }
     }
 
     /// The worst impact of its violations. A cluster smaller than the user's stops serving when any

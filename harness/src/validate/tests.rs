@@ -1101,6 +1101,20 @@ fn one_long_trial_has_many_leases_and_no_fault() {
 }
 
 #[test]
+fn a_finding_is_named_after_the_worse_symptom_that_its_reduction_shows() {
+    let mut records = simulate(0, |_, outcome| {
+        violate(outcome, "stuck-replica", |injection| injection.fault == "kill");
+    });
+    let title = |records: &[Record]| scorecard(records).findings[0].title.clone();
+    assert!(title(&records).contains("does not catch up"), "{}", title(&records));
+    for record in records.iter_mut().filter(|record| is_reduction(&&**record)) {
+        let outcome = record.outcome.as_mut().unwrap();
+        violate(outcome, "digest-mismatch", |injection| injection.fault == "kill");
+    }
+    assert!(title(&records).contains("replicas that disagree"), "{}", title(&records));
+}
+
+#[test]
 fn a_rare_finding_is_made_frequent_and_then_reduced() {
     for_each_seed(|seed| {
         let is_first = std::cell::Cell::new(true);

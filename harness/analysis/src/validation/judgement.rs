@@ -76,13 +76,20 @@ impl Scope {
     }
 
     /// Marks the entries of some columns that no further trial could fill.
-    fn mark_inapplicable(&self, table: &mut GuaranteeTable, columns: &BTreeSet<Column>) {
+    fn mark_inapplicable(
+        &self,
+        table: &mut GuaranteeTable,
+        columns: &BTreeSet<Column>,
+        trials: &[CheckedTrial<'_>],
+    ) {
         for Row { guarantee, entries } in table.rows.clone() {
             // Many stores show neither their replicas' data nor their leader, and a lock returns no data.
-            let is_hidden = matches!(
+            let may_be_hidden = matches!(
                 guarantee,
                 Guarantee::Convergence | Guarantee::OneLeader | Guarantee::Integrity
-            ) && !self.guarantees.contains(&guarantee)
+            );
+            let is_hidden = (may_be_hidden || is_incidental(guarantee, trials))
+                && !self.guarantees.contains(&guarantee)
                 && !entries.iter().any(|entry| {
                     matches!(entry, EntryResult::Held { .. } | EntryResult::Violated { .. })
                         || entry.lacks_instrument()
@@ -211,7 +218,7 @@ impl Judgement {
         let tested = BTreeSet::from_iter(survivals.into_keys());
         let (columns, untested) = (&scope.columns | &tested, &scope.columns - &tested);
         let unsupported = &scope.unsupported - &columns;
-        scope.mark_inapplicable(&mut table, &(&columns | &unsupported));
+        scope.mark_inapplicable(&mut table, &(&columns | &unsupported), trials);
         for guarantee in Vec::from_iter(table.rows.iter().map(|row| row.guarantee)) {
             for &column in &unsupported {
                 table.record(guarantee, column, EntryResult::Unsupported);
@@ -284,6 +291,18 @@ impl Judgement {
     pub fn is_unfilled(&self, guarantee: Guarantee, family: &str) -> bool {
         self.unfilled.iter().any(|entry| entry.guarantee == guarantee && entry.family == family)
     }
+}
+
+/// Returns whether a guarantee has a row only because waived anomalies break it. For example, a set that rolls a read
+/// back after a power loss breaks linearizability, which only a workload with registers could challenge.
+fn is_incidental(guarantee: Guarantee, trials: &[CheckedTrial<'_>]) -> bool {
+    let results = trials.iter().flat_map(|trial| &trial.run.guarantees);
+    let mut own = results.filter(|result| result.guarantee == guarantee);
+    // Faults test damage, whatever the workload.
+    guarantee != Guarantee::Damage
+        && own.all(|result| {
+            matches!(&result.status, GuaranteeStatus::Waived { anomalies, .. } if !anomalies.is_empty())
+        })
 }
 
 /// Records each violation under the faults before it, and under those that all sightings of its finding share.

@@ -259,6 +259,19 @@ fn what_a_store_never_shows_does_not_prevent_valid() {
 }
 
 #[test]
+fn a_waived_anomaly_does_not_make_its_guarantee_owed_if_no_workload_tests_that() {
+    for (guarantee, expected) in
+        [(Guarantee::Linearizability, Verdict::Valid), (Guarantee::Damage, Verdict::Unknown)]
+    {
+        let further = vec![
+            trial(guarantee, News::WaivedAndBroken, &[Partition]),
+            trial(Durability, News::Held, &[FaultFamily::Damage]),
+        ];
+        assert_eq!(judge(&[complete(), further].concat()).verdict(), expected);
+    }
+}
+
+#[test]
 fn only_an_unknown_trial_that_the_store_caused_prevents_valid() {
     for (cause, verdict, entry) in [
         (GapCause::Store, Verdict::Unknown, "in doubt"),

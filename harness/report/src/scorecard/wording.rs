@@ -115,8 +115,12 @@ impl Scorecard {
         );
         for (guarantee, family, why) in open.iter().take(DOUBTS_SHOWN) {
             let title = guarantee.title();
-            let why = why.unwrap_or(NO_TRIAL);
-            sentences.push(format!("\"{title}\" was not challenged by {family}: {why}."));
+            sentences.push(if *family == Column::NoFaults.title() {
+                let why = why.unwrap_or("no valid trial had a workload for it");
+                format!("\"{title}\" was not tested without faults: {why}.")
+            } else {
+                format!("\"{title}\" was not challenged by {family}: {}.", why.unwrap_or(NO_TRIAL))
+            });
         }
         if let more @ 1.. = open.len().saturating_sub(DOUBTS_SHOWN) {
             sentences.push(format!("The table shows {more} more such entries."));
